@@ -4,7 +4,7 @@
 stage_bystanders() {
     packages base python chaos
     build_program
-    step 'build the Rust worker' 15m cargo build --locked --example bystander
+    step 'build the Rust worker' 15m cargo build --locked --features all-tests --example bystander
     step 'jobs of healthy workers beside faults' 30m env VTQ_CLIENTS="$cache/clients" \
         VTQ="$(target_dir)/debug/vtq" tests/bystanders/run
 }

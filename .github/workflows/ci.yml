@@ -26,7 +26,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test demo, long, mutations, coverage, clients, laravel 12, laravel 13, laravel debian, rails, pgmq, api, chaos, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
+        stage: [lint, test demo, long, mutations, coverage, clients, adapters, laravel 12, laravel 13, laravel debian, rails, pgmq, api, chaos, bystanders, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -111,7 +111,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - name: Run the core tests
         run: |
-          VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin cargo test --locked --test it -- --include-ignored \
+          VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin cargo test --locked --features all-tests --test it -- \
             sql::promises::{dead_letter,fail,fence,read,send}:: worker::{job,outcomes,shutdown}::
 
   # A release replaces the Dockerfile's compile stage, so only this job builds it.

@@ -118,6 +118,7 @@ async fn every_backup_from_a_primary_or_a_standby_has_the_live_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn maintenance_and_vacuum_do_not_cancel_a_reader_on_a_standby() {
     let (primary, standby) = primary_and_standby("0").await;
     let (client, reader) = (connect(&primary.url()).await, connect(&standby.url()).await);

@@ -72,6 +72,7 @@ async fn message_that_expires_without_a_worker_never_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn message_that_expires_while_running_completes_unless_its_worker_crashes() {
     let mut stage = Stage::new("expired while running", short_lease(2)).await;
     stage.concurrency = 1;

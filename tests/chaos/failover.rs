@@ -36,6 +36,7 @@ fn url_of_both(first: &Cluster, second: &Cluster) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn workers_follow_a_failover_to_the_promoted_standby() {
     let mut stage = Stage::new("failover", short_lease(5)).await;
     let mut standby = synchronous_standby(&mut stage.cluster).await;
@@ -58,6 +59,7 @@ async fn workers_follow_a_failover_to_the_promoted_standby() {
 
 /// So it is when Patroni dies and PostgreSQL lives.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn workers_leave_a_running_old_primary_for_the_promoted_standby() {
     let mut stage = Stage::new("two primaries", short_lease(5)).await;
     let mut standby = synchronous_standby(&mut stage.cluster).await;
@@ -79,6 +81,7 @@ async fn workers_leave_a_running_old_primary_for_the_promoted_standby() {
 
 /// Nothing fails on the old primary here, and it stands first in the list.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn sleeping_worker_and_new_sender_find_the_newer_of_two_primaries() {
     let mut stage = Stage::new("two primaries, idle", short_lease(5)).await;
     let grant = "CREATE ROLE plain LOGIN PASSWORD 'plain'; SELECT vtq.grant('q', 'plain', 'work')";
@@ -122,6 +125,7 @@ async fn primary_without_its_synchronous_standby_delivers_nothing() {
 
 /// The first ack is given up while it waits for the standby. From then on the old primary knows the message no more.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn ack_that_never_reached_the_standby_is_repeated_there() {
     let mut stage = Stage::new("ack without a standby", short_lease(60)).await;
     let mut standby = synchronous_standby(&mut stage.cluster).await;

@@ -81,6 +81,7 @@ async fn limited(name: &'static str, settings: &[&str]) -> (Stage, Proxy, Client
 
 /// What no statement can keep to is no progress and no hot loop; once it is gone, all goes on.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn statement_timeout_that_always_fires_causes_no_hot_loop() {
     let (mut stage, proxy, client) = limited("statement_timeout hit by all", &[]).await;
     let producer = stage.produce(Load::default());
@@ -102,6 +103,7 @@ async fn statement_timeout_that_always_fires_causes_no_hot_loop() {
 
 /// These limits leave room for progress, and the worker makes it.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn workers_make_progress_under_tight_role_timeouts() {
     let settings = ["statement_timeout = '200ms'", "idle_in_transaction_session_timeout = '5ms'"];
     let (mut stage, proxy, client) = limited("tight timeouts", &settings).await;
@@ -119,6 +121,7 @@ async fn workers_make_progress_under_tight_role_timeouts() {
 
 /// A session that is ended whenever it rests comes back without haste.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn idle_session_timeout_causes_no_hot_loop() {
     let (mut stage, proxy, client) =
         limited("idle_session_timeout", &["idle_session_timeout = '300ms'"]).await;

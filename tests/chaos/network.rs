@@ -27,6 +27,7 @@ async fn behind_proxies(name: &'static str) -> (Stage, [Proxy; 2]) {
 /// The proxy acknowledges on TCP's level, so that neither keepalives nor the user timeout see anything: what is left
 /// is the limit on a statement.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn connection_that_drops_all_packets_is_replaced() {
     let (mut stage, proxies) = behind_proxies("packets dropped, one connection").await;
     let producer = stage.produce(Load::default());
@@ -46,6 +47,7 @@ async fn connection_that_drops_all_packets_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn workers_recover_when_all_connections_drop_packets() {
     let (mut stage, proxies) = behind_proxies("packets dropped, all connections").await;
     let producer = stage.produce(Load::default());
@@ -87,6 +89,7 @@ async fn fetch_connection_without_responses_is_replaced_while_leases_are_renewed
 
 /// 500 ms are added to every answer, and a loop is busy on every core; the jobs take longer than their lease.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn slow_network_and_busy_cores_lose_no_lease() {
     let mut stage = Stage::alone("500 ms latency, busy cores", short_lease(3)).await;
     let proxy = Proxy::start(stage.cluster.port()).await;
@@ -115,6 +118,7 @@ async fn slow_network_and_busy_cores_lose_no_lease() {
 /// An idle worker's listener is cut off without a FIN. The default poll and the listener's self-test both come later than
 /// `RECOVERY`, so only the configured poll can find the message in time.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn listener_without_a_network_delays_by_at_most_the_poll_interval() {
     let mut stage = Stage::new("packets dropped, idle listener", short_lease(8)).await;
     let proxy = Proxy::start(stage.cluster.port()).await;
@@ -138,6 +142,7 @@ async fn listener_without_a_network_delays_by_at_most_the_poll_interval() {
 
 /// Neither the poll nor the listener's periodic test comes within `RECOVERY`.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn busy_queue_keeps_moving_when_its_listener_falls_silent() {
     let mut stage = Stage::new("packets dropped, busy listener", short_lease(3600)).await;
     let proxy = Proxy::start(stage.cluster.port()).await;

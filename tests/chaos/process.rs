@@ -11,6 +11,7 @@ use crate::producer::Load;
 use crate::verdict::{Doubles, number};
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn killed_workers_lose_nothing() {
     let mut stage = Stage::new("workers killed", short_lease(2)).await;
     let mut children = [Child::start(&stage), Child::start(&stage)];
@@ -36,6 +37,7 @@ async fn killed_workers_lose_nothing() {
 
 /// Its machine slept, or swapped for too long: what it held is with somebody else when it wakes up.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn suspended_worker_abandons_the_leases_that_it_lost() {
     let mut stage = Stage::new("worker stopped (SIGSTOP)", short_lease(1)).await;
     // Few: what a worker leaves behind may have killed it, and runs alone.

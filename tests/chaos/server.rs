@@ -47,11 +47,13 @@ async fn restarts(name: &'static str, mode: StopMode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn fast_restarts_lose_nothing() {
     restarts("restart -m fast", StopMode::Fast).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn immediate_restarts_lose_nothing() {
     restarts("restart -m immediate", StopMode::Immediate).await;
 }
@@ -114,11 +116,13 @@ async fn message_handled_during_an_outage_longer_than_its_lease_is_not_dead_lett
 
 /// They come back at different times, and the first must not take what the last has handled.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn messages_that_other_workers_handled_during_a_long_outage_are_not_redelivered() {
     outages_longer_than_leases("server away, short leases, several workers", 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn worker_that_stops_without_its_database_reports_unrecorded_outcomes() {
     let mut stage = Stage::new("stop while the server is away", short_lease(5)).await;
     let url = stage.cluster.url();
@@ -139,6 +143,7 @@ async fn worker_that_stops_without_its_database_reports_unrecorded_outcomes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "chaos")]
 async fn worker_starts_before_its_database() {
     let mut stage = Stage::new("server not there at start", short_lease(5)).await;
     let url = stage.cluster.url();

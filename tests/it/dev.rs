@@ -40,7 +40,6 @@ async fn only_the_empty_template_lacks_vtq() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_database_is_dropped_with_its_handle() {
     let (watched, other) = (TestDb::new().await, TestDb::empty().await);
     let client = other.client().await;

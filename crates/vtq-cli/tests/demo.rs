@@ -1,6 +1,7 @@
 //! `vtq demo`, run as a newcomer runs it.
 
 #![allow(clippy::unwrap_used, missing_docs)]
+#![cfg_attr(not(feature = "all-tests"), allow(dead_code, unused_imports))]
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -108,7 +109,7 @@ fn totals_are_consistent_and_no_files_remain() {
 }
 
 #[test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 fn custom_file_is_reported_in_plain_text_within_80_columns() {
     let temporary = Temporary::new();
     let file = temporary.0.join("own.ndjson");
@@ -139,7 +140,7 @@ fn a_bad_line_is_named_before_anything_is_started() {
 }
 
 #[test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 fn ctrl_c_leaves_nothing_behind() {
     for words in ["messages sent", "worker 2 takes over"] {
         let temporary = Temporary::new();
@@ -169,7 +170,7 @@ fn ctrl_c_while_postgres_starts_leaves_nothing_behind() {
 }
 
 #[test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 fn kept_database_stays_until_ctrl_c() {
     let temporary = Temporary::new();
     let mut child = temporary.demo(&["--keep"]).spawn().unwrap();
@@ -183,7 +184,7 @@ fn kept_database_stays_until_ctrl_c() {
 }
 
 #[test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 fn queue_with_messages_is_not_dropped_without_confirmation() {
     let temporary = Temporary::new();
     let cluster = vtq_dev::Cluster::builder().fetch_if_missing().start().unwrap();

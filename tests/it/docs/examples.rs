@@ -33,7 +33,6 @@ fn read(path: &str) -> String {
 }
 
 #[test]
-#[ignore = "long"]
 fn rust_programs_print_what_their_pages_show() {
     if let Ok(page) = env::var(PAGE_VARIABLE) {
         for (_, main) in programs::PROGRAMS.iter().filter(|(name, _)| *name == page) {

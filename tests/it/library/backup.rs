@@ -62,7 +62,6 @@ async fn batch_errors(vtq: &Vtq) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn complete_restore_loses_no_success_and_an_incomplete_one_invents_none() {
     let cluster = own_cluster(|builder| builder);
     vtq_tests::install(&cluster.url()).await;
@@ -83,7 +82,6 @@ async fn complete_restore_loses_no_success_and_an_incomplete_one_invents_none() 
 
 /// Release 0.2.0 recorded no successes. Only a table that the dump left empty raises a doubt.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn batches_of_the_previous_release_get_their_records_in_the_upgrade() {
     let cluster = own_cluster(|builder| builder);
     restore(&connect(&cluster.url()).await, RELEASE_0_2_0).await;
@@ -104,7 +102,6 @@ async fn batches_of_the_previous_release_get_their_records_in_the_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn restore_of_the_manual_replaces_an_existing_database() {
     let cluster = own_cluster(|builder| builder);
     let (vtq, client) = (Vtq::connect(&cluster.url()).await.unwrap(), connect(&cluster.url()).await);
@@ -130,7 +127,6 @@ async fn restore_of_the_manual_replaces_an_existing_database() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn schema_only_dump_works_after_a_migration_and_its_error_says_so() {
     let cluster = own_cluster(|builder| builder);
     vtq_tests::install(&cluster.url()).await;
@@ -152,7 +148,6 @@ async fn schema_only_dump_works_after_a_migration_and_its_error_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn psql_runs_the_upgrade_script() {
     let cluster = own_cluster(|builder| builder);
     restore(&connect(&cluster.url()).await, RELEASE_0_2_0).await;

@@ -15,7 +15,6 @@ use crate::sql::role::Role;
 use crate::sql::session::Session;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn replicas_migrate_create_and_grant_at_the_same_time() {
     for s in [Session::empty().await, restored(FORMAT_3).await, restored(RELEASE_0_2_0).await] {
         let role = Role::create(&s, "worker").await;
@@ -61,7 +60,6 @@ const COUNT_LOCKS: &str = "
     CREATE EVENT TRIGGER count_locks ON ddl_command_end EXECUTE FUNCTION public.count_locks()";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn no_transaction_of_a_migration_locks_more_than_one_queue() {
     let s = restored(FORMAT_3).await;
     s.run(&format!("SELECT pgmq.create('tenant_' || n) FROM generate_series(1, 3) AS n; {COUNT_LOCKS}"))
@@ -132,7 +130,6 @@ async fn freeze_at(s: &Session, object: &str, while_frozen: impl AsyncFnOnce()) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn change_to_a_table_commits_although_the_migration_is_frozen() {
     let s = restored(FORMAT_3).await;
 
@@ -141,7 +138,6 @@ async fn change_to_a_table_commits_although_the_migration_is_frozen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn server_ends_the_transaction_of_a_frozen_migration() {
     let s = restored(RELEASE_0_2_0).await;
 
@@ -150,7 +146,6 @@ async fn server_ends_the_transaction_of_a_frozen_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn upgrade_that_stops_between_two_queues_works_and_is_continued() {
     let s = restored(FORMAT_3).await;
     let keeper = gate(&s, "_orders.read").await;
@@ -176,7 +171,6 @@ async fn upgrade_that_stops_between_two_queues_works_and_is_continued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn sessions_that_waited_for_a_migration_see_its_changes() {
     let s = restored(RELEASE_0_2_0).await;
     let role = Role::create(&s, "worker").await;
@@ -237,7 +231,6 @@ const PURPOSES: [&str; 9] =
     ["send", "send_unique", "work", "fire", "plan", "operate", "read", "batch", "serve"];
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn roles_keep_their_privileges_and_get_exactly_those_of_their_purpose_on_new_tables() {
     for dump in [FORMAT_3, RELEASE_0_2_0] {
         let s = Session::empty().await;
@@ -276,7 +269,6 @@ async fn roles_keep_their_privileges_and_get_exactly_those_of_their_purpose_on_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn privilege_of_an_old_function_is_revoked_by_the_next_release() {
     let s = restored(RELEASE_0_2_0).await;
     let role = Role::create(&s, "worker").await;
@@ -291,7 +283,6 @@ async fn privilege_of_an_old_function_is_revoked_by_the_next_release() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn migrate_and_doctor_warn_about_a_role_named_vtq() {
     let cluster = vtq_tests::own_cluster(|builder| builder);
     let admin = vtq_tests::connect(&cluster.url()).await;

@@ -70,7 +70,6 @@ async fn role_without_access_gets_the_required_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn standbys_prepared_transactions_and_a_full_server_are_reported() {
     let mut primary = own_cluster(|builder| {
         let builder =
@@ -145,7 +144,6 @@ async fn standbys_prepared_transactions_and_a_full_server_are_reported() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn time_limit_grows_with_the_number_of_checked_queues() {
     let db = TestDb::new().await;
     let client = db.client().await;

@@ -22,6 +22,7 @@ async fn catalog(db: &TestDb) -> String {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn migration_rebuilds_per_queue_functions() {
     let db = TestDb::new().await;
     let vtq = Vtq::connect(db.url()).await.unwrap();
@@ -43,6 +44,7 @@ async fn migration_rebuilds_per_queue_functions() {
 
 /// Not all have the default privileges that `vtq.grant` sets, and those cover what the schema's owner adds, nobody else.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn role_that_may_execute_all_functions_may_execute_new_ones() {
     let db = TestDb::new().await;
     let vtq = Vtq::connect(db.url()).await.unwrap();
@@ -74,7 +76,7 @@ async fn role_that_may_execute_all_functions_may_execute_new_ones() {
 
 /// Some functions run with the rights of their owner: a superuser's, or those of a member alone, would be the wrong ones.
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn new_functions_belong_to_the_queue_owner_whichever_role_migrates() {
     let db = TestDb::empty().await;
     let client = db.client().await;
@@ -112,6 +114,7 @@ async fn new_functions_belong_to_the_queue_owner_whichever_role_migrates() {
 
 /// A queue from before a migration is one like those that are made after it, whoever its owner is.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn old_queue_is_migrated_to_the_current_format() {
     const SHAPE: &str = "\
 SELECT concat_ws(E'\\n',
@@ -179,6 +182,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn old_queue_gets_its_missing_columns() {
     const COLUMNS: &str = "\
 SELECT string_agg(concat_ws(' ', replace(c.relname, $1, 'q'), a.attname, format_type(a.atttypid, a.atttypmod), a.attnotnull,
@@ -212,6 +216,7 @@ WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind IN ('r', 'p') AND c.rel
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn second_migration_changes_nothing() {
     let db = TestDb::empty().await;
     let vtq = Vtq::connect(db.url()).await.unwrap();
@@ -249,7 +254,7 @@ async fn second_migration_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn twenty_concurrent_migrations_install_the_schema_once() {
     let db = TestDb::empty().await;
     let vtq = ConnectOptions::from_url(db.url()).unwrap().pool_size(20).connect().await.unwrap();
@@ -268,6 +273,7 @@ async fn twenty_concurrent_migrations_install_the_schema_once() {
 
 /// What `vtq migrate --sql` prints is what `vtq migrate` does.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn printed_schema_equals_the_migrated_schema() {
     let (by_hand, migrated) = (TestDb::empty().await, TestDb::new().await);
 
@@ -279,6 +285,7 @@ async fn printed_schema_equals_the_migrated_schema() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn changed_functions_are_reinstalled() {
     let db = TestDb::new().await;
     let client = db.client().await;
@@ -309,6 +316,7 @@ async fn changed_functions_are_reinstalled() {
 
 /// PostgreSQL does not replace a function whose answer has grown. Whoever could run the old one may run the new one.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn function_with_more_result_columns_is_replaced_and_keeps_its_grants() {
     let db = TestDb::new().await;
     let client = db.client().await;
@@ -358,6 +366,7 @@ async fn newer_schema_is_rejected_with_the_release_to_install() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn newer_functions_that_do_not_support_this_program_are_rejected() {
     let text = refusal(
         "UPDATE vtq._migration SET vtq_version = '99.0.0', revision = revision + 1, oldest_revision = revision + 1
@@ -369,6 +378,7 @@ async fn newer_functions_that_do_not_support_this_program_are_rejected() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn migration_with_an_unexpected_checksum_is_named() {
     let text = refusal("UPDATE vtq._migration SET checksum = 'other' WHERE version = 1").await;
 
@@ -376,6 +386,7 @@ async fn migration_with_an_unexpected_checksum_is_named() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn call_on_a_database_without_vtq_shows_the_command_to_run() {
     let db = TestDb::empty().await;
     let vtq = Vtq::connect(db.url()).await.unwrap();
@@ -387,6 +398,7 @@ async fn call_on_a_database_without_vtq_shows_the_command_to_run() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn role_without_superuser_installs_vtq() {
     let db = TestDb::empty().await;
     let client = db.client().await;
@@ -417,7 +429,7 @@ async fn role_without_superuser_installs_vtq() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn role_that_cannot_migrate_gets_the_missing_grant() {
     let db = TestDb::empty().await;
     let client = db.client().await;

@@ -63,7 +63,6 @@ async fn has_column(s: &Session, table: &str, column: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn reader_delays_only_its_own_table_and_can_still_send() {
     let s = restored(FORMAT_2).await;
     let (reader, pid) = holding(&s, "SELECT FROM vtq.mails_dlq").await;
@@ -79,7 +78,6 @@ async fn reader_delays_only_its_own_table_and_can_still_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn upgrade_fails_after_its_timeout_and_continues_later() {
     let s = restored(FORMAT_3).await;
     let (reader, pid) = holding(&s, "SELECT FROM vtq._worker").await;
@@ -93,7 +91,6 @@ async fn upgrade_fails_after_its_timeout_and_continues_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn repair_that_meets_a_lock_is_not_skipped() {
     let s = Session::empty().await;
     Upgrade::start(&s, LIMIT).await.finish(&s).await;
@@ -109,7 +106,6 @@ async fn repair_that_meets_a_lock_is_not_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn large_index_is_built_without_blocking_sends_and_again_after_an_interruption() {
     let s = Session::with_queue("{}").await;
     s.run(
@@ -134,7 +130,6 @@ async fn large_index_is_built_without_blocking_sends_and_again_after_an_interrup
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queue_that_is_created_during_the_upgrade_is_upgraded_too() {
     let s = restored(FORMAT_3).await;
     let create = r#"SELECT vtq.create_queue('late'); ALTER TABLE vtq.late_dlq DROP COLUMN batch_id; DROP FUNCTION vtq."_late.read""#;
@@ -150,7 +145,6 @@ async fn queue_that_is_created_during_the_upgrade_is_upgraded_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn calls_that_began_before_the_upgrade_succeed_after_it() {
     let s = restored(FORMAT_3).await;
     s.run("SELECT vtq.create_queue('q'), vtq.subscribe('q', 'news'), vtq.send_batch('q', '{1,2,3,4,5,6}'); SELECT vtq.read('q', '1 h', 6)").await;

@@ -74,7 +74,6 @@ fn invalid_json_text_is_rejected() {
 }
 
 #[test]
-#[ignore = "long"]
 fn message_over_the_limit_is_rejected_with_both_sizes() {
     let error = Outgoing::new(&"x".repeat(vtq::MAX_MESSAGE_BYTES)).unwrap_err();
 

@@ -356,7 +356,7 @@ ORDER BY 1";
 
 /// The dumps are of databases that ran their migrations one by one. A new one gets the baseline in their place.
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn migrated_tables_equal_those_of_a_new_database() {
     assert!(
         !Vtq::schema_sql().contains("-- 0003 admit_by_lane"),
@@ -435,7 +435,7 @@ async fn check_keys_of_orders(client: &Client) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn groups_keep_their_order_and_unique_keys_stay_taken() {
     for dump in FORMATS {
         let (_db, client, _) = opened_from(dump).await;

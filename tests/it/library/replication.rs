@@ -80,7 +80,6 @@ async fn number(client: &Client, sql: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn subscription_continues_after_both_sides_are_upgraded() {
     for order in [["new", "old"], ["old", "new"]] {
         let pair = Pair::start().await;
@@ -101,7 +100,6 @@ async fn subscription_continues_after_both_sides_are_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn migrating_a_subscriber_does_not_take_an_empty_table_for_a_loss() {
     let pair = Pair::start().await;
     for (name, client) in [("old", &pair.old), ("new", &pair.new)] {
@@ -125,7 +123,6 @@ const REPLICATED_ROWS: &str = "
         AND c.relname NOT IN (SELECT name FROM vtq._shared_tables() WHERE on_subscriber = 'write')";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn maintenance_and_migration_of_a_subscriber_write_no_replicated_row() {
     let pair = Pair::start().await;
     for name in ["old", "new"] {
@@ -232,7 +229,6 @@ async fn sequences_behind(pair: &Pair) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn cutover_of_the_manual_uses_no_id_twice() {
     let pair = replicated().await;
 
@@ -246,7 +242,6 @@ async fn cutover_of_the_manual_uses_no_id_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn migrate_advances_every_sequence_past_the_stored_values_if_none_was_copied() {
     let pair = replicated().await;
     let behind = sequences_behind(&pair).await;

@@ -70,7 +70,6 @@ async fn schema_restored_without_rows_gets_its_catalog_back() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn lost_migration_history_is_recreated() {
     for harm in [
         "DROP TABLE vtq._migration",
@@ -85,7 +84,6 @@ async fn lost_migration_history_is_recreated() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn missing_catalog_tables_are_recreated() {
     for table in [
         "_audit",
@@ -125,7 +123,6 @@ async fn missing_catalog_tables_are_recreated() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn missing_queue_tables_are_recreated() {
     for table in ["q", "q_dlq", "q_attempts", "q_archive"] {
         let (_db, _client, report) = fixed_after(&format!("DROP TABLE vtq.{table}")).await;
@@ -136,7 +133,6 @@ async fn missing_queue_tables_are_recreated() {
 
 /// As a restore from a file that knows tables alone leaves it, or an advisor.
 #[tokio::test]
-#[ignore = "long"]
 async fn missing_or_changed_functions_are_reinstalled() {
     for harm in [
         "DROP FUNCTION vtq._ack_dead_letter",
@@ -227,7 +223,6 @@ async fn unrelated_schema_named_vtq_is_not_modified() {
 
 /// Whoever migrates may have been given limits that a migration of large queues passes.
 #[tokio::test]
-#[ignore = "long"]
 async fn role_timeouts_do_not_interrupt_a_migration() {
     let db = TestDb::empty().await;
     let name = db.name();

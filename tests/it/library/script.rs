@@ -109,7 +109,6 @@ async fn script_upgrades_the_last_release_as_migrate_does() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn script_upgrades_its_release_and_later_ones_as_migrate_does() {
     for (dump, release) in [
         (FORMAT_3, "0.1.0"),
@@ -142,7 +141,6 @@ async fn script_installs_in_the_callers_transaction_and_keeps_its_settings() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn script_changes_nothing_in_an_earlier_a_blocked_or_a_newer_database() {
     let s = installation(FORMAT_3).await;
     let before = schema_and_rows(&s).await;
@@ -167,7 +165,6 @@ fn unknown_release_is_rejected_with_the_known_ones() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn owners_and_privileges_do_not_depend_on_who_migrates_and_creates_queues() {
     let mut expected = None;
     for (kind, is_script) in [("owner", false), ("member", false), ("superuser", false), ("member", true)] {
@@ -193,7 +190,6 @@ async fn owners_and_privileges_do_not_depend_on_who_migrates_and_creates_queues(
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn new_tables_get_the_owners_defaults_even_if_a_queue_belongs_to_the_administrator() {
     for is_script in [false, true] {
         let s = installation(FORMAT_6).await;

@@ -191,7 +191,6 @@ async fn unused_private_functions_are_dropped() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn private_functions_of_the_previous_release_stay_until_the_next_one() {
     let s = Session::with_queue("{}").await;
     s.run(

@@ -9,8 +9,10 @@
 //!
 //! `VTQ_MODEL_SEEDS` (a number of seeds, or `from..to`) and `VTQ_MODEL_STEPS` ask for more.
 
+#[cfg(feature = "all-tests")]
 mod combined;
 mod dead;
+#[cfg(feature = "all-tests")]
 mod found;
 mod lanes;
 mod run;

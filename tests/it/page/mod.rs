@@ -1,26 +1,47 @@
 //! The page, asked as a browser asks it.
 
+#[cfg(feature = "all-tests")]
 mod access;
+#[cfg(feature = "all-tests")]
 mod assistant;
+#[cfg(feature = "all-tests")]
 mod bulk;
+#[cfg(feature = "all-tests")]
 mod health;
+#[cfg(feature = "all-tests")]
 mod invalid_input;
+#[cfg(feature = "all-tests")]
 mod jobs;
+#[cfg(feature = "all-tests")]
 mod kind_figures;
+#[cfg(feature = "all-tests")]
 mod kinds;
+#[cfg(feature = "all-tests")]
 mod message;
+#[cfg(feature = "all-tests")]
 mod numbers;
+#[cfg(feature = "all-tests")]
 mod overview;
+#[cfg(feature = "all-tests")]
 mod proxy;
+#[cfg(feature = "all-tests")]
 mod replicas;
+#[cfg(feature = "all-tests")]
 mod retry;
+#[cfg(feature = "all-tests")]
 mod running;
+#[cfg(feature = "all-tests")]
 mod schedules;
 mod scopes;
+#[cfg(feature = "all-tests")]
 mod search;
+#[cfg(feature = "all-tests")]
 mod secrets;
+#[cfg(feature = "all-tests")]
 mod slow;
+#[cfg(feature = "all-tests")]
 mod text;
+#[cfg(feature = "all-tests")]
 mod waiting;
 
 use std::time::Duration;

@@ -94,7 +94,6 @@ async fn buttons_of_a_redrive_that_does_not_exist_report_it() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn idle_replica_continues_another_process_redrive_after_a_scrape() {
     let site = Site::new().await;
     site.start_slow_redrive(true).await;

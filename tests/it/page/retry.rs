@@ -32,7 +32,6 @@ impl Site {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn five_dead_letters_are_tested_and_then_the_rest_is_retried() {
     let site = Site::new().await;
     for _ in 0..12 {
@@ -61,7 +60,6 @@ async fn five_dead_letters_are_tested_and_then_the_rest_is_retried() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn test_retry_stops_at_the_first_failure() {
     let site = Site::new().await;
     for _ in 0..7 {

@@ -74,7 +74,6 @@ async fn single_database_calls_are_rejected_and_doctor_reports_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn web_ui_shows_one_queue_and_names_the_shard_that_is_not_counted() {
     let (shards, ids) = with_dead_letters().await;
 

@@ -42,7 +42,6 @@ async fn keys_in_use_stay_until_a_later_join_finds_them_unused() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn senders_keep_working_while_shards_are_added_one_by_one() {
     let shards = Shards::unjoined(4).await;
     let (is_over, sent) = (Cell::new(false), Cell::new(0));
@@ -124,7 +123,6 @@ async fn snapshot_from_before_a_join_cannot_send_a_key_that_has_moved() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn key_belongs_to_no_shard_until_an_interrupted_join_is_repeated() {
     let shards = Shards::unjoined(2).await;
     let key = shards.key_of_last("k").await;
@@ -151,7 +149,6 @@ async fn key_belongs_to_no_shard_until_an_interrupted_join_is_repeated() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn new_shard_gets_the_queues_with_their_options_and_pauses() {
     let shards = Shards::unjoined(2).await;
     shards.sql(0, r#"SELECT vtq.set_defaults('{"timeout": 7}'), vtq.pause('q', 'why')"#).await;

@@ -36,7 +36,6 @@ impl Shards {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn unavailable_shard_is_reported_and_counters_keep_their_values() {
     let shards = Shards::joined(2).await;
     for shard in 0..2 {

@@ -100,7 +100,6 @@ async fn shard_rejects_foreign_keys_foreign_dead_letters_and_queue_wide_limits()
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn ids_stay_in_the_shards_range_when_a_queue_is_created_restarted_or_rebuilt() {
     let shards = Shards::joined(2).await;
     let next = async || shards.sql(1, "SELECT vtq.send('q', '1') - (1::bigint << 45)").await;

@@ -78,7 +78,6 @@ async fn has_accepted(shards: &Shards, shard: usize) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn one_shard_may_use_all_slots_and_the_others_get_the_next_free_ones() {
     let shards = Shards::joined(3).await;
     fill(&shards, 0, 100).await;
@@ -106,7 +105,6 @@ async fn one_shard_may_use_all_slots_and_the_others_get_the_next_free_ones() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn running_worker_starts_processing_a_shard_that_joins() {
     let shards = Shards::unjoined(2).await;
     let (worker, runs) = worker(&shards, 2);
@@ -177,7 +175,6 @@ async fn worker_stops_if_one_shard_lacks_its_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn pattern_finds_a_new_queue_on_every_shard() {
     let shards = Shards::joined(2).await;
     let pool = Capsule::new(["tenant_*"], handler_fn(|_, _| async {}));

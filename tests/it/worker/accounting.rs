@@ -109,7 +109,7 @@ async fn message_that_crashes_its_worker_is_dead_lettered_after_max_attempts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn started_attempt_counts_when_its_worker_crashes() {
     let fixture = fixture(1, 1).await;
     let worker = fixture.start(handler_fn(|_, _| std::future::pending::<()>()), |b| b);
@@ -126,6 +126,7 @@ async fn started_attempt_counts_when_its_worker_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn suspect_runs_in_isolation_on_its_last_attempt() {
     let fixture = fixture(2, 1).await;
     fixture.queue.read(&vtq::ReadOptions::new().visibility_timeout(Duration::from_millis(1))).await.unwrap();
@@ -153,6 +154,7 @@ async fn suspect_runs_in_isolation_on_its_last_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn success_after_a_lost_lease_is_recorded() {
     let fixture = fixture(3, 1).await;
     let gate = Arc::new(Semaphore::new(0));
@@ -191,6 +193,7 @@ async fn messages_read_with_a_poison_message_all_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn immediate_retries_lose_no_lease() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.number("SELECT count(*) FROM vtq.send_batch('q', array_fill('1'::jsonb, '{200}'))").await;

@@ -31,7 +31,6 @@ async fn sleeps_again(worker: &Running) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn dead_lettering_frees_a_slot_under_a_limit() {
     let fixture = Fixture::new(limited()).await;
     fixture.queue.send(&1).await.unwrap();
@@ -58,7 +57,6 @@ async fn dead_lettering_frees_a_slot_under_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn dead_lettering_or_cancelling_by_another_session_frees_a_slot_under_a_limit() {
     let fixture = Fixture::new(limited()).await;
     fixture.queue.send(&1).await.unwrap();
@@ -85,7 +83,6 @@ async fn dead_lettering_or_cancelling_by_another_session_frees_a_slot_under_a_li
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn recreated_queue_wakes_the_worker_that_slept_on_the_old_one() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder.slowest_poll(NEVER));
@@ -132,7 +129,6 @@ async fn attempt_from_a_dropped_queue_does_not_affect_the_recreated_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn removing_a_limit_wakes_the_worker() {
     let fixture = Fixture::new(limited()).await;
     fixture.queue.send(&1).await.unwrap();
@@ -148,7 +144,6 @@ async fn removing_a_limit_wakes_the_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn broken_queue_blocks_no_other_queue() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.vtq.queue("r").unwrap().create(&QueueOptions::new()).await.unwrap();
@@ -182,7 +177,6 @@ async fn broken_queue_blocks_no_other_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn message_that_expires_in_a_paused_queue_is_dead_lettered() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.queue.pause(None, None).await.unwrap();

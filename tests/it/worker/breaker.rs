@@ -40,7 +40,6 @@ fn dependent(is_up: &Arc<AtomicBool>) -> impl Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn outage_dead_letters_no_message() {
     let fixture = Fixture::new(quick()).await;
     let is_up = Arc::new(AtomicBool::new(false));
@@ -77,7 +76,6 @@ async fn outage_dead_letters_no_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn retry_that_is_suspended_closes_the_breaker() {
     let fixture = Fixture::new(quick().max_attempts(100)).await;
     let is_up = Arc::new(AtomicBool::new(false));
@@ -107,7 +105,6 @@ async fn retry_that_is_suspended_closes_the_breaker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn outage_dead_letters_no_message_with_several_workers() {
     let fixture = Fixture::new(quick()).await;
     let is_up = Arc::new(AtomicBool::new(false));
@@ -127,7 +124,6 @@ async fn outage_dead_letters_no_message_with_several_workers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queue_with_many_bad_messages_among_good_ones_keeps_its_breaker_closed() {
     let fixture = Fixture::new(quick()).await;
     let worker = fixture.start(picky(), |builder| builder);
@@ -146,7 +142,6 @@ async fn queue_with_many_bad_messages_among_good_ones_keeps_its_breaker_closed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn few_bad_messages_alone_are_dead_lettered_after_their_attempts() {
     let fixture = Fixture::new(quick()).await;
     let worker = fixture.start(picky(), |builder| builder);
@@ -187,7 +182,6 @@ async fn open_workers(fixture: &Fixture) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn bad_messages_are_dead_lettered_after_exactly_max_attempts_runs() {
     let fixture =
         Fixture::new(quick().max_attempts(3).backoff(&Backoff::fixed(Duration::from_secs(1)))).await;
@@ -213,7 +207,6 @@ async fn bad_messages_are_dead_lettered_after_exactly_max_attempts_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn new_good_message_does_not_wait_behind_untried_bad_ones() {
     let fixture = Fixture::new(quick()).await;
     let worker = open_breaker(&fixture, 50).await;
@@ -229,7 +222,6 @@ async fn new_good_message_does_not_wait_behind_untried_bad_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn open_breaker_delays_no_message_by_more_than_ten_minutes() {
     let fixture = Fixture::new(quick()).await;
     let worker = open_breaker(&fixture, 100).await;
@@ -255,7 +247,6 @@ async fn open_breaker_delays_no_message_by_more_than_ten_minutes() {
 
 /// The ten minutes count from a keyed message's admission. Probes alone would admit 40 groups per second.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn open_breaker_does_not_delay_the_admission_of_keyed_messages() {
     let fixture = Fixture::new(quick()).await;
     let worker = open_breaker(&fixture, 50).await;
@@ -271,7 +262,6 @@ async fn open_breaker_does_not_delay_the_admission_of_keyed_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn worker_that_starts_during_an_outage_starts_with_an_open_breaker() {
     let fixture = Fixture::new(quick()).await;
     let first = open_breaker(&fixture, 50).await;
@@ -286,7 +276,6 @@ async fn worker_that_starts_during_an_outage_starts_with_an_open_breaker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queue_option_closes_an_open_breaker_and_keeps_it_closed() {
     let fixture = Fixture::new(quick()).await;
     let worker = open_breaker(&fixture, 50).await;
@@ -300,7 +289,6 @@ async fn queue_option_closes_an_open_breaker_and_keeps_it_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn breaker_never_opens_if_the_worker_or_the_queue_turns_it_off() {
     for (in_worker, in_queue) in [(false, true), (true, false)] {
         let fixture = Fixture::new(quick().circuit_breaker(in_queue)).await;

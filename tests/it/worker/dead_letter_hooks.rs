@@ -60,7 +60,6 @@ async fn hook_runs_once_after_a_permanent_failure_the_last_attempt_or_a_timeout(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn hook_runs_for_every_message_of_its_kind_that_a_sweep_finds() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let send = "SELECT vtq.send('q', to_jsonb(n), jsonb_build_object('vtq_kind', CASE WHEN n < 260 THEN 'charge' ELSE 'other' END),

@@ -12,7 +12,6 @@ async fn found(fixture: &Fixture) -> Vec<Diagnosis> {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn killed_worker_is_reported_as_lost_and_its_queue_has_no_worker() {
     let mut fixture = Fixture::new(QueueOptions::new()).await;
     let named = ConnectOptions::from_url(fixture.db.url()).unwrap().application_name("killed");

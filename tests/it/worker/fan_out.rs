@@ -82,7 +82,6 @@ async fn the_worker_finishes_a_batch_whose_members_add_members_and_fail() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn once_runs_the_follow_ups_before_it_exits() {
     let (f, batch) = fixture().await;
     // The trigger keeps the finisher's transaction open while the worker finds both queues empty.

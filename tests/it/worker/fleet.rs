@@ -64,7 +64,6 @@ async fn another_worker_answers_after_one_is_killed_or_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn long_jobs_use_several_workers_and_then_every_slot() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let gate = Arc::new(Semaphore::new(0));
@@ -106,7 +105,6 @@ impl Job for Old {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn job_reaches_the_only_worker_that_knows_its_kind() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let old = [(); 2].map(|()| fixture.start_custom(|builder| builder.job::<Old>(()).slowest_poll(NEVER)));

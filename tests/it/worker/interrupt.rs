@@ -46,7 +46,7 @@ async fn interrupted_last_attempt_keeps_its_key_until_its_handler_stops_and_then
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn attempt_that_ends_before_its_worker_notices_the_interruption_runs_again() {
     let fixture =
         Fixture::new(QueueOptions::new().max_attempts(1).visibility_timeout(Duration::from_secs(3600))).await;
@@ -67,7 +67,7 @@ async fn attempt_that_ends_before_its_worker_notices_the_interruption_runs_again
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn hung_handler_with_a_long_lease_is_dropped() {
     let options = QueueOptions::new().max_attempts(1).visibility_timeout(Duration::from_secs(3600));
     let fixture = Fixture::new(options).await;
@@ -91,6 +91,7 @@ async fn hung_handler_with_a_long_lease_is_dropped() {
 
 /// The worker learns only later that a handler in another process has started.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn handler_whose_start_is_not_reported_yet_is_interrupted() {
     let fixture = Fixture::new(QueueOptions::new().visibility_timeout(Duration::from_secs(3600))).await;
     fixture.send_all([1]).await;

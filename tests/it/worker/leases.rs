@@ -76,6 +76,7 @@ async fn message_of_a_crashed_worker_goes_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn last_attempt_after_an_expired_lease_runs_in_isolation_and_shows_why() {
     let fixture = Fixture::new(long_lease().max_attempts(2)).await;
     fixture.send_all(0..1).await;
@@ -94,7 +95,7 @@ async fn last_attempt_after_an_expired_lease_runs_in_isolation_and_shows_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn interrupted_long_job_does_not_block_the_others() {
     let fixture = Fixture::new(long_lease()).await;
     fixture.send_all(0..1).await;
@@ -157,6 +158,7 @@ async fn lease_of_a_prefetched_message_does_not_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn three_workers_run_each_of_3000_messages_once() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.send_all(0..3000).await;
@@ -181,6 +183,7 @@ async fn three_workers_run_each_of_3000_messages_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn attempt_whose_message_was_redelivered_cannot_record_its_outcome() {
     let fixture = Fixture::new(long_lease()).await;
     fixture.send_all(0..1).await;
@@ -260,6 +263,7 @@ async fn undone_claim_that_is_read_again_starts_no_second_attempt() {
 
 /// The worker learns only later that a handler in another process has started.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn handler_that_acknowledges_before_its_start_is_reported_is_not_cancelled() {
     let fixture = Fixture::new(long_lease()).await;
     fixture.send_all([1, 2]).await;

@@ -37,7 +37,6 @@ async fn expire_under(lock: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn lease_that_expires_under_a_lock_stays_with_its_worker() {
     let locks = ["vtq.q IN SHARE", "vtq.q IN ACCESS EXCLUSIVE", "vtq._queue IN ACCESS EXCLUSIVE"];
 

@@ -18,7 +18,6 @@ async fn idle_worker(fixture: &Fixture) -> Running {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn idle_worker_runs_no_statement_and_keeps_no_connection_between_polls() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = idle_worker(&fixture).await;
@@ -40,7 +39,6 @@ async fn idle_worker_runs_no_statement_and_keeps_no_connection_between_polls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn disconnected_worker_runs_a_delayed_message_and_reports_no_outage() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     // The worker closes its connections after 11 s.
@@ -57,7 +55,6 @@ async fn disconnected_worker_runs_a_delayed_message_and_reports_no_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn idle_worker_counts_as_running_until_it_misses_a_poll() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     idle_worker(&fixture).await.kill();

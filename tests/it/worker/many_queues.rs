@@ -37,7 +37,6 @@ async fn until_done(fixture: &Fixture, queue: &str, count: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queues_without_due_messages_are_never_read() {
     let fixture = with_many_queues().await;
     // Any read of these queues now fails, and the worker would report that.
@@ -60,7 +59,6 @@ async fn queues_without_due_messages_are_never_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn every_kind_of_work_in_a_quiet_queue_is_found_without_a_poll() {
     let fixture = with_many_queues().await;
     let open = fixture.db.client().await;
@@ -91,7 +89,6 @@ async fn every_kind_of_work_in_a_quiet_queue_is_found_without_a_poll() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn delayed_message_that_shares_a_notification_is_found_without_a_poll() {
     let fixture = with_many_queues().await;
     let worker = start(&fixture, |builder| builder.slowest_poll(NEVER));
@@ -111,7 +108,6 @@ async fn delayed_message_that_shares_a_notification_is_found_without_a_poll() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn poll_finds_a_message_whose_notification_was_lost() {
     let fixture = with_many_queues().await;
     let worker = start(&fixture, |builder| builder.slowest_poll(Duration::from_secs(1)));

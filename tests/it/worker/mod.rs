@@ -1,43 +1,73 @@
 //! The worker engine, through its public face.
 
 mod accounting;
+#[cfg(feature = "all-tests")]
 mod asleep;
+#[cfg(feature = "all-tests")]
 mod batch;
+#[cfg(feature = "all-tests")]
 mod breaker;
+#[cfg(feature = "all-tests")]
 mod dead_letter_hooks;
+#[cfg(feature = "all-tests")]
 mod doctor;
+#[cfg(feature = "all-tests")]
 mod fan_out;
+#[cfg(feature = "all-tests")]
 mod fleet;
 mod interrupt;
+#[cfg(feature = "all-tests")]
 mod job;
 mod leases;
+#[cfg(feature = "all-tests")]
 mod limits;
+#[cfg(feature = "all-tests")]
 mod locks;
+#[cfg(feature = "all-tests")]
 mod log;
+#[cfg(feature = "all-tests")]
 mod long_poll;
+#[cfg(feature = "all-tests")]
 mod many_queues;
+#[cfg(feature = "all-tests")]
 mod middleware;
+#[cfg(feature = "all-tests")]
 mod once;
 mod outages;
 mod outcomes;
+#[cfg(feature = "all-tests")]
 mod ownership;
+#[cfg(feature = "all-tests")]
 mod patterns;
+#[cfg(feature = "all-tests")]
 mod poison;
+#[cfg(feature = "all-tests")]
 mod prefetch;
+#[cfg(feature = "all-tests")]
 mod pressure;
+#[cfg(feature = "all-tests")]
 mod rename;
+#[cfg(feature = "all-tests")]
 mod results;
 mod role;
 mod schedules;
+#[cfg(feature = "all-tests")]
 mod sessions;
+#[cfg(feature = "all-tests")]
 mod shutdown;
 mod signal;
+#[cfg(feature = "all-tests")]
 mod stats;
+#[cfg(feature = "all-tests")]
 mod step_failures;
+#[cfg(feature = "all-tests")]
 mod steps;
 mod stuck;
+#[cfg(feature = "all-tests")]
 mod suspension;
+#[cfg(feature = "all-tests")]
 mod trace;
+#[cfg(feature = "all-tests")]
 mod transaction;
 mod wake_up;
 

@@ -44,7 +44,7 @@ async fn worker_with_repeated_disconnects_processes_the_messages_of_a_crashed_wo
 
 /// Some networks cut what was idle for a minute, for ever: that is worth a word in the log, not two a minute.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn repeated_disconnects_are_reported_once() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = fixture.start(handler_fn(|_, _| async {}), |b| b);
@@ -88,7 +88,7 @@ async fn repeated_disconnects_are_reported_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn idle_worker_reports_that_the_database_is_available_again() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let open_to_all = async |is_open: bool| {
@@ -177,7 +177,7 @@ async fn pooler_that_sits_on_listen(port: i32) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn listener_reports_a_listen_statement_without_a_response() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let port: i32 = fixture.client.query_one("SELECT inet_server_port()", &[]).await.unwrap().get(0);

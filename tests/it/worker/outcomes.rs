@@ -41,6 +41,7 @@ async fn outcomes(fixture: &Fixture) -> String {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn handled_message_is_archived() {
     let fixture =
         run_one(quick(), value!({"id": 7}), json(|order: Order, _| async move { assert_eq!(order.id, 7) }))
@@ -51,6 +52,7 @@ async fn handled_message_is_archived() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn numbers_reach_the_handler_digit_for_digit() {
     let digits = "123456789012345678901234567890.10";
     let fixture = Fixture::new(quick()).await;
@@ -64,6 +66,7 @@ async fn numbers_reach_the_handler_digit_for_digit() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn undecodable_message_is_dead_lettered_immediately() {
     let fixture = run_one(quick(), value!({"id": "seven"}), json(|_: Order, _| async {})).await;
 
@@ -72,6 +75,7 @@ async fn undecodable_message_is_dead_lettered_immediately() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn failing_message_is_dead_lettered_after_max_attempts() {
     let handler = handler_fn(|_, _| async { "x".parse::<u8>().map(drop) });
 
@@ -86,6 +90,7 @@ async fn failing_message_is_dead_lettered_after_max_attempts() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn database_error_is_recorded_with_its_code_and_cause() {
     let handler = handler_fn(|_, context: Context| async move {
         let tx = context.transaction().await?;
@@ -104,6 +109,7 @@ async fn database_error_is_recorded_with_its_code_and_cause() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn panic_is_a_failure_with_its_text() {
     let handler = handler_fn(|_, _| async {
         if std::hint::black_box(true) {
@@ -118,6 +124,7 @@ async fn panic_is_a_failure_with_its_text() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn permanent_failure_is_dead_lettered_immediately() {
     let handler =
         handler_fn(|_, _| async { Err::<(), _>(Failure::permanent("no such order").code("E-404")) });
@@ -151,6 +158,7 @@ async fn deferral_uses_no_attempt() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn attempt_past_its_timeout_is_recorded_as_timed_out_whatever_it_returns() {
     let handler = handler_fn(|_, context: Context| async move {
         assert_eq!(context.until_cancelled().await, CancelCause::TimedOut);
@@ -164,6 +172,7 @@ async fn attempt_past_its_timeout_is_recorded_as_timed_out_whatever_it_returns()
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn handler_that_ignores_cancellation_is_dropped_after_the_grace_period() {
     let handler = handler_fn(|_, _| std::future::pending::<()>());
 
@@ -174,6 +183,7 @@ async fn handler_that_ignores_cancellation_is_dropped_after_the_grace_period() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn message_timeout_overrides_the_queue_timeout() {
     let fixture = Fixture::new(quick().timeout(None).max_attempts(1)).await;
     let options = SendOptions::new().timeout(Duration::from_millis(50));
@@ -187,6 +197,7 @@ async fn message_timeout_overrides_the_queue_timeout() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn every_outcome_emits_one_event() {
     let fixture = Fixture::new(quick().max_attempts(1)).await;
     fixture.send_all(0..40).await;
@@ -205,6 +216,7 @@ async fn every_outcome_emits_one_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn message_without_a_dead_letter_table_keeps_its_error_and_does_not_run_again() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.client.batch_execute("DROP TABLE vtq.q_dlq; SELECT vtq.send('q', '7')").await.unwrap();
@@ -237,6 +249,7 @@ async fn message_without_a_dead_letter_table_keeps_its_error_and_does_not_run_ag
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn message_deferred_past_its_deadline_without_a_dead_letter_table_expires_later() {
     let fixture = Fixture::new(quick()).await;
     let send = "SELECT vtq.send('q', '1', expires_at => now() + interval '1 hour'); DROP TABLE vtq.q_dlq";
@@ -257,6 +270,7 @@ async fn message_deferred_past_its_deadline_without_a_dead_letter_table_expires_
 
 /// A handler may pass on the Retry-After of some service, whatever that says.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn retry_delay_is_clamped_to_the_maximum() {
     let fixture = Fixture::new(quick()).await;
     fixture.send_all(["defer", "fail"]).await;
@@ -275,6 +289,7 @@ async fn retry_delay_is_clamped_to_the_maximum() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn failures_that_a_trigger_rejects_block_no_other_and_are_recorded_later() {
     let fixture = Fixture::new(quick()).await;
     fixture.send_all(1..=100).await;
@@ -298,6 +313,7 @@ async fn failures_that_a_trigger_rejects_block_no_other_and_are_recorded_later()
 
 /// The batch handler reports all 100 failures at once, which is too many for the database to single out the rejected one.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn large_batch_with_a_rejected_failure_is_split_and_the_others_are_recorded() {
     let fixture = Fixture::new(quick()).await;
     fixture.send_all(1..=100).await;

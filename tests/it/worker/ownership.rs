@@ -96,7 +96,6 @@ async fn each_panic_is_a_failure_with_its_location() {
 }
 
 #[tokio::test(flavor = "current_thread")]
-#[ignore = "long"]
 async fn handler_that_blocks_the_runtime_uses_no_attempt_of_the_others() {
     let fixture = Fixture::new(QueueOptions::new().max_attempts(1).timeout(Duration::from_secs(2))).await;
     fixture.send_all([false, false, true]).await;

@@ -58,7 +58,6 @@ fn troubles(worker: &Running) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queues_that_are_created_dropped_and_recreated_are_followed_without_a_poll() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.send_all([1]).await;
@@ -87,7 +86,6 @@ async fn queues_that_are_created_dropped_and_recreated_are_followed_without_a_po
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn worker_without_notifications_finds_a_new_queue() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = fixture.start_custom(|builder| builder.capsule(tenants()).wake_up(WakeUp::Poll));
@@ -100,7 +98,6 @@ async fn worker_without_notifications_finds_a_new_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn running_attempt_finishes_after_its_queue_is_renamed() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     create(&fixture, &["tenant_a", "tenant_b"], 1).await;
@@ -148,7 +145,6 @@ async fn name_wins_over_patterns_and_then_the_most_specific_pattern() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queues_of_a_pattern_take_turns_after_the_entries_before_it() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     create(&fixture, &["tenant_a", "tenant_b", "tenant_c", "urgent"], 2).await;
@@ -168,7 +164,6 @@ async fn queues_of_a_pattern_take_turns_after_the_entries_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn many_idle_queues_are_not_read_and_still_wake_the_worker() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = fixture.start_custom(|builder| builder.capsule(tenants()).slowest_poll(NEVER));
@@ -196,7 +191,6 @@ async fn many_idle_queues_are_not_read_and_still_wake_the_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queue_is_skipped_until_the_role_gets_its_grant() {
     let mut fixture = Fixture::new(QueueOptions::new()).await;
     create(&fixture, &["tenant_a", "tenant_b"], 1).await;

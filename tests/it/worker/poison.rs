@@ -44,7 +44,6 @@ fn slow_poison(crash: Arc<Semaphore>) -> impl Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn slow_poison_message_is_the_only_dead_letter() {
     let fixture = after_a_crash(2, 3).await;
     fixture.client.batch_execute("SELECT vtq.create_queue('other')").await.unwrap();
@@ -70,7 +69,6 @@ async fn slow_poison_message_is_the_only_dead_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn second_crash_makes_the_isolation_complete_even_if_no_start_was_recorded() {
     let fixture = after_a_crash(10, 2).await;
     let unstarted = "SELECT count(*) FROM vtq.read('q', '1 ms', 100, holder => 99); SELECT pg_sleep(0.002)";
@@ -85,7 +83,6 @@ async fn second_crash_makes_the_isolation_complete_even_if_no_start_was_recorded
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn last_attempt_waits_unleased_for_a_suspect_whose_isolation_has_ended() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let blocked_process = "SELECT vtq.send('q', '1'); SELECT vtq.read('q');
@@ -122,7 +119,6 @@ async fn shutdown_releases_an_isolated_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn crash_does_not_dead_letter_last_attempts_that_never_started() {
     let fixture = Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await;
     // Fast messages make the worker prefetch. The poison message precedes the messages that have a single attempt.
@@ -193,7 +189,6 @@ async fn releases_do_not_end_the_isolation_of_a_last_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn one_of_three_workers_keeps_reading_while_suspects_are_isolated() {
     let fixture = after_a_crash(2, 4).await;
     fixture.client.batch_execute("SELECT vtq.create_queue('other')").await.unwrap();

@@ -9,7 +9,6 @@ use vtq::{Message, QueueOptions, WorkerEvent, handler_fn};
 use super::{Fixture, LONG_LEASE, gated, until};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn prefetched_messages_return_to_their_queue_while_a_long_job_has_the_slot() {
     let fixture = Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await;
     fixture.send_all(0..3000).await;

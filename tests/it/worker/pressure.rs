@@ -13,7 +13,6 @@ const MESSAGES: i64 = 6000;
 const LOOKS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn fetching_resumes_once_pending_outcomes_are_recorded() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture
@@ -54,7 +53,6 @@ async fn fetching_resumes_once_pending_outcomes_are_recorded() {
 
 /// They lock what a worker is about to take, and keep it for longer than it waits for a lock.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn reads_in_open_transactions_block_only_their_own_messages() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture

@@ -22,7 +22,6 @@ async fn fixture() -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn thousand_waiters_share_two_connections_and_all_return() {
     let f = fixture().await;
     let messages: Vec<_> = (1..=1000).map(|n| Outgoing::new(&n).unwrap()).collect();
@@ -153,7 +152,6 @@ async fn worker_stores_the_latest_progress_within_its_limits() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn waiter_times_out_while_the_queue_is_locked() {
     let f = fixture().await;
     let id = f.queue.send_with(&Outgoing::new(&1).unwrap(), &awaited()).await.unwrap();

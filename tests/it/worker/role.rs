@@ -59,6 +59,7 @@ async fn work_grant_is_enough_to_maintain_a_queue_and_send_its_schedules() {
 
 /// It has the grants of an older release: it tells once what is missing, works on, and leaves schedules to others.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn worker_names_missing_privileges_and_keeps_working() {
     let (mut fixture, role) = fixture().await;
     let grants = format!(
@@ -92,7 +93,7 @@ async fn worker_names_missing_privileges_and_keeps_working() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn a_worker_reports_a_failed_maintenance_step() {
     let (mut fixture, role) = fixture().await;
     fixture.vtq.queue("q").unwrap().grant(&role, Purpose::Work).await.unwrap();
@@ -111,6 +112,7 @@ async fn a_worker_reports_a_failed_maintenance_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn worker_reports_each_missing_grant_that_keeps_it_from_finishing_batches() {
     let (mut fixture, role) = fixture().await;
     fixture.client.batch_execute("DELETE FROM vtq._schedule").await.unwrap();
@@ -146,6 +148,7 @@ async fn worker_reports_each_missing_grant_that_keeps_it_from_finishing_batches(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn run_that_a_temporary_trigger_blocks_is_sent_after_its_grace() {
     let (mut fixture, role) = fixture().await;
     fixture.vtq.queue("q").unwrap().grant(&role, Purpose::Work).await.unwrap();

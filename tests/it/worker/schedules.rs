@@ -113,7 +113,7 @@ async fn schedule_without_its_queue_reports_it_and_resumes_when_it_is_recreated(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn runs_that_a_unique_key_skips_are_counted_and_logged() {
     let fixture = fixture().await;
     fixture.vtq.schedule_add(&every_second("every second").unique_key("k")).await.unwrap();
@@ -133,7 +133,7 @@ async fn runs_that_a_unique_key_skips_are_counted_and_logged() {
 
 /// Its next look comes only after a minute.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn listening_worker_is_notified_of_a_schedule_added_in_sql() {
     let fixture = fixture().await;
     let worker = start(&fixture);
@@ -174,6 +174,7 @@ async fn invalid_expression_added_in_sql_fails_only_its_schedule() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn schedule_without_further_runs_is_ignored() {
     let fixture = fixture().await;
     let past = Schedule::new("s", "0 0 0 1 1 * 2020", "other", Outgoing::new(&1).unwrap());
@@ -185,6 +186,7 @@ async fn schedule_without_further_runs_is_ignored() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn schedule_added_by_the_library_is_validated_and_planned_immediately() {
     let fixture = fixture().await;
     let add = async |cron: &str, zone: &str| {
@@ -210,7 +212,7 @@ async fn schedule_added_by_the_library_is_validated_and_planned_immediately() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn schedule_whose_queue_is_locked_blocks_no_other() {
     let fixture = fixture().await;
     let to_q = Schedule::new("later", "* * * * * *", "q", Outgoing::new(&1).unwrap());

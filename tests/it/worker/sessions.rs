@@ -26,7 +26,6 @@ async fn sessions_opened(fixture: &Fixture, rounds: i64, round: impl AsyncFn()) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn maintenance_opens_no_session() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = idle_worker(&fixture).await;
@@ -48,7 +47,6 @@ async fn maintenance_opens_no_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn search_for_schedules_opens_no_session() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     // No worker serves this queue, so its messages cause no maintenance.
@@ -70,7 +68,6 @@ async fn search_for_schedules_opens_no_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn test_of_the_listener_reuses_a_session() {
     const ROUNDS: i64 = 6;
     let fixture = Fixture::new(QueueOptions::new()).await;
@@ -93,7 +90,6 @@ async fn test_of_the_listener_reuses_a_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn worker_keeps_three_connections_and_a_lock_wait_of_maintenance_stops_no_job() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let block = "

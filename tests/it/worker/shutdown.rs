@@ -145,7 +145,6 @@ fn invalid_configuration_is_rejected_at_build_time() {
 
 /// A claim that was dropped might commit all the same, and hide its messages for a whole visibility timeout.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn shutdown_waits_for_a_claim_in_progress() {
     let fixture = with_messages(0).await;
     let hold_claims = "CREATE FUNCTION public.hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN

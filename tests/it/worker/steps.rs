@@ -68,7 +68,6 @@ async fn job_resumes_after_a_failure_a_sleep_and_a_signal_without_repeating_a_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn steps_of_completed_jobs_are_deleted_without_maintenance_and_the_table_does_not_grow() {
     let f = fixture().await;
     let handler = typed(|_: i64, context: Context| async move {
@@ -188,7 +187,6 @@ async fn suspension_waits_until_a_concurrent_step_is_saved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn rejected_step_fails_only_its_own_job() {
     let f = fixture().await;
     let handler = typed(|n: usize, context: Context| async move {

@@ -56,7 +56,7 @@ async fn get(fixture: &Fixture, health: &vtq::WorkerHealth, path: &str) -> (u16,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn stuck_handler_is_reported_with_its_job_until_it_returns() {
     let fixture = Fixture::new(QueueOptions::new().max_attempts(1)).await;
     send(&fixture, true, "NULL").await;

@@ -93,7 +93,6 @@ async fn step_that_was_polled_only_once_blocks_no_other() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn slow_chain_of_steps_beside_a_wait_is_saved_before_the_suspension() {
     let f = fixture().await;
     let handler = typed(|(): (), context: Context| async move {

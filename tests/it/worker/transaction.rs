@@ -51,7 +51,6 @@ fn acks_first(fixture: &Fixture, runs: Arc<AtomicUsize>) -> impl Handler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn messages_read_with_one_whose_handler_acks_first_run_once() {
     let fixture = fixture(5).await;
     let runs = Arc::new(AtomicUsize::new(0));
@@ -96,7 +95,6 @@ async fn application_change_and_outcome_are_atomic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn handler_result_after_its_commit_has_no_effect() {
     let fixture = fixture(1).await;
     let handler = handler_fn(|_, context: Context| async move {
@@ -202,7 +200,6 @@ async fn handlers_with_transactions_share_the_pool() {
 
 /// Another session, such as a psql that somebody left open, has one of the messages locked when its run ends.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn locked_message_blocks_no_other() {
     let fixture = fixture(30).await;
     let mut other = fixture.db.client().await;
@@ -238,7 +235,6 @@ async fn locked_message_blocks_no_other() {
 
 /// Each of them would wait as long for its lock, and the others behind them.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn failures_of_locked_messages_block_no_other() {
     let fixture = fixture(40).await;
     fixture.queue.set(&QueueOptions::new().max_attempts(1)).await.unwrap();
@@ -272,7 +268,6 @@ async fn failures_of_locked_messages_block_no_other() {
 
 /// A message is locked when its run ends, and then its queue goes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn dropping_the_queue_ends_the_wait_for_a_locked_message() {
     let fixture = fixture(2).await;
     let mut other = fixture.db.client().await;

@@ -32,7 +32,7 @@ async fn sleeping_worker_is_woken_by_a_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn delayed_message_wakes_the_worker_when_it_is_due() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = asleep(&fixture).await;
@@ -45,7 +45,7 @@ async fn delayed_message_wakes_the_worker_when_it_is_due() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn worker_wakes_when_the_lease_of_a_crashed_reader_expires() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.queue.send(&1).await.unwrap();
@@ -73,6 +73,7 @@ async fn send_that_commits_after_the_announcement_is_not_missed() {
 
 /// The one that was sent first commits last, when the reader's read position lies behind it.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn message_that_commits_late_is_not_skipped() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.client.batch_execute("BEGIN; SELECT vtq.send('q', '1')").await.unwrap();
@@ -93,7 +94,7 @@ async fn message_that_commits_late_is_not_skipped() {
 
 /// More of them than a read takes, so that what one look back leaves is found by the next, also while others go on.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn large_batch_that_commits_late_is_not_skipped_by_busy_workers() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let late = "BEGIN; SELECT count(vtq.send('q', '1')) FROM generate_series(1, 3000)";
@@ -170,7 +171,7 @@ async fn listener_without_notifications_shows_in_the_status_and_work_continues()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn worker_that_only_polls_has_no_listener() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder.wake_up(WakeUp::Poll));
@@ -188,7 +189,7 @@ async fn worker_that_only_polls_has_no_listener() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn paused_queue_delivers_nothing_until_it_is_resumed() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.queue.pause(Some("a deploy"), None).await.unwrap();
@@ -203,6 +204,7 @@ async fn paused_queue_delivers_nothing_until_it_is_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn queue_without_quick_claim_or_front_is_processed_normally() {
     for damage in [r#"DROP FUNCTION vtq."_q.quick_claim""#, "DROP SEQUENCE vtq._q_front"] {
         let fixture = Fixture::new(QueueOptions::new()).await;

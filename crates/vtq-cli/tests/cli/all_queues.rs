@@ -5,7 +5,6 @@ use serde_json::json;
 use crate::support::Cli;
 
 #[tokio::test]
-#[ignore = "long"]
 async fn pause_all_and_resume_all_include_a_queue_that_cannot_be_read() {
     let cli = Cli::with_queues(&["mails", "orders"]).await;
     cli.run(&["pause", "orders", "--reason", "repair"]).done();
@@ -73,7 +72,6 @@ async fn purge_of_all_queues_needs_confirmation_and_can_be_undone() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn purge_of_all_queues_names_a_queue_that_fails_and_purges_the_others() {
     let cli = Cli::with_queues(&["mails", "orders"]).await;
     cli.make_dead("orders", 3).await;

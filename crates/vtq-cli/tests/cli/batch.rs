@@ -32,7 +32,6 @@ async fn members_of_exec_add_members_and_a_dead_one_is_found_by_its_batch() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn watch_reports_each_change_until_the_batch_succeeds() {
     let cli = Cli::with_queues(&["pages"]).await;
     cli.sql("SELECT vtq.fan_out('pages', '{1,2}')").await;

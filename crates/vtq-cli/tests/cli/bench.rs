@@ -25,7 +25,6 @@ async fn remains(cli: &Cli) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn totals_are_consistent_and_the_queue_is_dropped() {
     let cli = Cli::with_queues(&[]).await;
 
@@ -77,7 +76,6 @@ async fn totals_are_consistent_and_the_queue_is_dropped() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-#[ignore = "long"]
 async fn cpu_usage_of_a_local_server_is_measured() {
     let cli = Cli::with_queues(&[]).await;
 
@@ -91,7 +89,6 @@ async fn cpu_usage_of_a_local_server_is_measured() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn unprocessed_messages_are_counted_as_remaining() {
     let cli = Cli::with_queues(&[]).await;
     let slow =
@@ -120,7 +117,6 @@ async fn backlog_only_run_ends_when_the_backlog_is_processed() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn send_only_run_leaves_all_messages_queued() {
     let cli = Cli::with_queues(&[]).await;
 
@@ -147,7 +143,6 @@ async fn queue_that_bench_did_not_create_is_rejected_and_unchanged() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn kept_queue_is_recreated_unless_it_contains_foreign_messages() {
     let cli = Cli::with_queues(&[]).await;
     let run =
@@ -171,7 +166,6 @@ async fn kept_queue_is_recreated_unless_it_contains_foreign_messages() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn foreign_message_sent_during_a_run_survives_it() {
     let cli = Cli::with_queues(&[]).await;
     let child = cli.command(&["bench", "--duration", "10m", "--queue", "load", "--json"]).spawn().unwrap();
@@ -195,7 +189,6 @@ async fn foreign_message_sent_during_a_run_survives_it() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn two_benches_do_not_share_a_queue() {
     let cli = Cli::with_queues(&[]).await;
     let mut child =
@@ -210,7 +203,6 @@ async fn two_benches_do_not_share_a_queue() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn ctrl_c_ends_a_run_with_its_result_and_drops_the_queue() {
     let cli = Cli::with_queues(&[]).await;
     let line = [
@@ -261,7 +253,6 @@ async fn snapshot_is_held_open_and_delayed_messages_wait() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn chart_has_a_point_for_each_sample_in_both_panels() {
     let cli = Cli::with_queues(&[]).await;
     let folder = tempfile::tempdir().unwrap();
@@ -295,7 +286,6 @@ async fn chart_has_a_point_for_each_sample_in_both_panels() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn handlers_still_running_at_the_drain_timeout_are_not_awaited() {
     let cli = Cli::with_queues(&[]).await;
     let endless = ["--rate", "10", "--handler-time", "1h", "--drain-timeout", "100ms", "--json"];
@@ -309,7 +299,6 @@ async fn handlers_still_running_at_the_drain_timeout_are_not_awaited() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn chart_is_written_even_if_stdout_is_closed() {
     let cli = Cli::with_queues(&[]).await;
     let folder = tempfile::tempdir().unwrap();

@@ -172,7 +172,6 @@ async fn command_for_the_wrong_state_suggests_the_right_one() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn retry_all_retries_everything_and_prints_the_exact_count() {
     let cli = Cli::with_queues(&["orders", "mails"]).await;
     cli.make_dead("orders", 2500).await;

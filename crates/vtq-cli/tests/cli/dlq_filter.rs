@@ -5,7 +5,6 @@ use serde_json::json;
 use crate::support::Cli;
 
 #[tokio::test]
-#[ignore = "long"]
 async fn each_filter_option_matches_its_dead_letter() {
     let cli = Cli::with_queues(&["orders"]).await;
     cli.make_dead("orders", 8).await;
@@ -65,7 +64,6 @@ async fn error_filter_matches_literal_text_of_the_last_error_in_any_case() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn limit_applies_across_batches_and_queues() {
     let cli = Cli::with_queues(&["mails", "orders"]).await;
     cli.make_dead("mails", 2).await;

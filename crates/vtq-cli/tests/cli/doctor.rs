@@ -7,7 +7,6 @@ use crate::support::{Cli, bare, run};
 
 /// The server of the tests is not durable, which doctor rightly calls an error: this one is.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn exit_code_reflects_the_findings() {
     let cluster = own_cluster(|builder| builder.durable());
     let url = cluster.url();

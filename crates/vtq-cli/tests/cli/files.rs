@@ -62,6 +62,7 @@ async fn the_same_messages_arrive_however_their_file_was_saved() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn array_causes_a_notice_and_can_be_sent_as_one_message() {
     let cli = Cli::with_queues(&["orders"]).await;
     let file = File::new(&cli, "[1, \"two\", null]\n");
@@ -84,6 +85,7 @@ async fn array_causes_a_notice_and_can_be_sent_as_one_message() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn json_output_of_vtq_can_be_sent_again_with_its_headers() {
     let cli = Cli::with_queues(&["orders", "copies"]).await;
     cli.run(&["send", "orders", r#"{"order": 1.10}"#, "-H", "trace=a", "-H", "of=one"]).done();
@@ -108,6 +110,7 @@ async fn json_output_of_vtq_can_be_sent_again_with_its_headers() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn pgmq_rows_are_unwrapped_and_sqs_messages_cause_a_notice() {
     let cli = Cli::with_queues(&["orders"]).await;
     let row = r#"{"msg_id":7,"read_ct":1,"enqueued_at":"2026-01-31T08:00:00Z","vt":"2026-01-31T08:00:30Z","message":{"order":7},"headers":null}"#;
@@ -121,6 +124,7 @@ async fn pgmq_rows_are_unwrapped_and_sqs_messages_cause_a_notice() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn file_in_another_format_is_identified() {
     let cli = Cli::with_queues(&["orders"]).await;
     for (bytes, cause) in [

@@ -6,7 +6,6 @@ use vtq_tests::pgmq_itself;
 use crate::support::Cli;
 
 #[tokio::test]
-#[ignore = "long"]
 async fn import_and_its_undo_report_their_progress() {
     let cli = Cli::with_queues(&[]).await;
     assert!(cli.run(&["import", "pgmq"]).failed().contains("the database has no PGMQ to import from"));

@@ -60,7 +60,6 @@ async fn each_termination_signal_cancels_the_statement() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_command_of_any_kind_is_interrupted_with_its_statement() {
     let cli = Cli::with_queues(&["orders"]).await;
     cli.make_dead("orders", 3).await;
@@ -92,7 +91,6 @@ async fn a_command_of_any_kind_is_interrupted_with_its_statement() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn batched_command_stops_between_batches_and_reports_its_progress() {
     let cli = Cli::with_queues(&["orders"]).await;
     cli.sql("SELECT count(*) FROM vtq.send_batch('orders', array_fill('1'::jsonb, '{2500}'))").await;
@@ -126,7 +124,6 @@ async fn batched_command_stops_between_batches_and_reports_its_progress() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn lines_in_flight_are_named_when_a_stream_is_interrupted() {
     let cli = Cli::with_queues(&["orders"]).await;
     let _lock = lock(&cli, "orders").await;

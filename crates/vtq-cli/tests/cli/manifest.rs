@@ -12,7 +12,6 @@ fn migrate(cli: &Cli, manifest: &Value, code: i32) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
     let cli = Cli::with_queues(&["other"]).await;
     let schedule =
@@ -42,7 +41,6 @@ async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn job_options_that_no_send_can_use_fail_the_migration() {
     let cli = Cli::with_queues(&[]).await;
     let manifest = |options: Value| {

@@ -29,7 +29,6 @@ fn run_examples(cli: &Cli, page: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn the_manual_quick_start_completes_one_message_and_fails_another() {
     let cli = Cli::empty().await;
 

@@ -21,7 +21,6 @@ fn assert_masked_by_default(cli: &Cli, words: &[&str]) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn queued_and_cancelled_messages_are_masked() {
     let cli = with_secret().await;
 

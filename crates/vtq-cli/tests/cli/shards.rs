@@ -43,7 +43,6 @@ async fn database_that_has_not_joined_is_not_used() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn signal_goes_to_the_shard_of_its_message() {
     let two = Two::joined().await;
     let id = two.0[1].sql("SELECT vtq.send('q', '1')").await;
@@ -54,7 +53,6 @@ async fn signal_goes_to_the_shard_of_its_message() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn kinds_are_summed_over_the_shards() {
     let two = Two::joined().await;
     let send =
@@ -83,7 +81,6 @@ async fn kinds_are_summed_over_the_shards() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn messages_are_sent_dead_lettered_and_retried_as_in_one_queue() {
     let two = Two::joined().await;
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -108,7 +105,6 @@ async fn messages_are_sent_dead_lettered_and_retried_as_in_one_queue() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn no_command_silently_affects_only_one_shard() {
     let two = Two::joined().await;
 
@@ -128,7 +124,6 @@ async fn no_command_silently_affects_only_one_shard() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn status_check_requires_a_worker_on_every_shard() {
     let two = Two::joined().await;
     let register = "SET vtq.worker = 'w'; SELECT count(*) FROM vtq.read('q')";

@@ -59,7 +59,6 @@ async fn every_state_has_its_count() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn watch_refreshes_until_it_is_stopped() {
     let cli = Cli::with_queues(&["orders"]).await;
     let mut child = cli.command(&["queues", "--watch", "--json"]).spawn().unwrap();

@@ -95,7 +95,6 @@ async fn role_that_only_signals_is_complete_and_can_be_revoked() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn explain_lists_the_steps_and_says_what_the_job_waits_for() {
     let cli = Cli::with_queues(&["orders", "other"]).await;
     let waits = [
@@ -164,7 +163,6 @@ async fn export_and_import_carry_the_steps_unchanged() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn retry_from_the_start_hides_the_steps_until_it_is_undone() {
     let cli = timed_out().await;
     let queued = |queue| {

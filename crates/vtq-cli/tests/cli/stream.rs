@@ -1,5 +1,6 @@
 //! `vtq send` of files and of standard input.
 
+#[cfg(feature = "all-tests")]
 mod outage;
 
 use std::fs;
@@ -36,6 +37,7 @@ impl Drop for File {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn real_messages_arrive_as_they_were_sent_from_a_file_and_from_a_stream() {
     let cli = Cli::with_queues(&["hooks"]).await;
     let text = fs::read_to_string(WEBHOOKS).unwrap();
@@ -75,6 +77,7 @@ async fn a_file_with_a_bad_line_is_not_sent_at_all() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn line_that_only_the_database_rejects_rolls_back_the_file() {
     let cli = Cli::with_queues(&["orders"]).await;
     let deep = format!("1\n{}{}\n2\n", "[".repeat(60_000), "]".repeat(60_000));
@@ -89,6 +92,7 @@ async fn line_that_only_the_database_rejects_rolls_back_the_file() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn files_that_cannot_be_read_are_named() {
     let cli = Cli::with_queues(&["orders"]).await;
 
@@ -100,6 +104,7 @@ async fn files_that_cannot_be_read_are_named() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn bad_line_stops_a_stream_and_the_error_shows_how_to_resume() {
     let cli = Cli::with_queues(&["orders"]).await;
     let input = b"1\n2\n3\n4\noops\n6\n";
@@ -127,6 +132,7 @@ async fn bad_line_stops_a_stream_and_the_error_shows_how_to_resume() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn blank_lines_crlf_and_byte_order_marks_are_accepted() {
     let cli = Cli::with_queues(&["orders"]).await;
 
@@ -138,6 +144,7 @@ async fn blank_lines_crlf_and_byte_order_marks_are_accepted() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn file_without_messages_is_not_a_success() {
     let cli = Cli::with_queues(&["orders"]).await;
     for text in ["", "\n \r\n", "\u{FEFF}", "[]"] {
@@ -156,6 +163,7 @@ async fn file_without_messages_is_not_a_success() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn stream_that_pauses_sends_the_lines_received_so_far() {
     let cli = Cli::with_queues(&["orders"]).await;
     let mut child = cli.command(&["send", "orders"]).spawn().unwrap();
@@ -174,7 +182,7 @@ async fn stream_that_pauses_sends_the_lines_received_so_far() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn memory_does_not_grow_with_the_number_of_long_messages() {
     const HALF: usize = 40;
     let cli = Cli::with_queues(&["orders"]).await;
@@ -203,7 +211,7 @@ async fn memory_does_not_grow_with_the_number_of_long_messages() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn buffered_first_line_causes_a_notice() {
     let cli = Cli::with_queues(&["orders"]).await;
     let mut child = cli.command(&["send", "orders"]).spawn().unwrap();
@@ -221,6 +229,7 @@ async fn buffered_first_line_causes_a_notice() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn headers_and_delays_apply_to_every_line() {
     let cli = Cli::with_queues(&["orders"]).await;
 
@@ -233,6 +242,7 @@ async fn headers_and_delays_apply_to_every_line() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn a_stream_to_an_unknown_queue_fails_before_it_is_read() {
     let cli = Cli::with_queues(&[]).await;
 
@@ -242,6 +252,7 @@ async fn a_stream_to_an_unknown_queue_fails_before_it_is_read() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn named_pipe_is_read_incrementally() {
     let cli = Cli::with_queues(&["orders"]).await;
     let folder = tempfile::tempdir().unwrap();

@@ -73,7 +73,6 @@ async fn failures_before_a_wait_do_not_make_a_queue_or_a_kind_fail() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn batches_and_groups_behind_a_wait_of_days_are_healthy() {
     let cli = Cli::with_queues(&["q"]).await;
     // q/1 is a member of a batch and the parent of q/4. q/2 heads a group. All three have failed once.

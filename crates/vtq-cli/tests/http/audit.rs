@@ -10,7 +10,6 @@ use vtq_tests::wait_until;
 use crate::site::{LIMIT, Site, api, call};
 
 #[tokio::test]
-#[ignore = "long"]
 async fn actions_and_views_are_recorded_under_the_token_name() {
     let site = Site::new().await;
 
@@ -39,7 +38,6 @@ async fn actions_and_views_are_recorded_under_the_token_name() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn concurrent_sends_are_all_recorded() {
     let site = Site::new().await;
     let mut sends = JoinSet::new();

@@ -15,7 +15,6 @@ fn addresses(page: &str, prefix: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn no_link_or_form_leads_to_a_refusal() {
     for (queue, scopes) in [
         ("orders", &[Scope::Read, Scope::Operate][..]),

@@ -83,7 +83,6 @@ async fn long_poll_receives_a_message_when_its_delay_ends() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn revoking_a_token_ends_its_long_poll() {
     let site = Site::new().await;
     let token = site.token("worker", &[Scope::Work], None).await;

@@ -1,22 +1,38 @@
 //! The HTTP API, named tokens and the audit log, against a real PostgreSQL.
 
 #![allow(clippy::unwrap_used)]
+#![cfg_attr(not(feature = "all-tests"), allow(dead_code, unused_imports))]
 
+#[cfg(feature = "all-tests")]
 mod actions;
+#[cfg(feature = "all-tests")]
 mod audit;
+#[cfg(feature = "all-tests")]
 mod dead_letters;
+#[cfg(feature = "all-tests")]
 mod idempotency;
+#[cfg(feature = "all-tests")]
 mod limited_token;
+#[cfg(feature = "all-tests")]
 mod limits;
+#[cfg(feature = "all-tests")]
 mod long_polls;
+#[cfg(feature = "all-tests")]
 mod markers;
+#[cfg(feature = "all-tests")]
 mod messages;
 mod restart;
+#[cfg(feature = "all-tests")]
 mod scopes;
+#[cfg(feature = "all-tests")]
 mod serve;
 mod server;
 mod site;
+#[cfg(feature = "all-tests")]
 mod steps;
+#[cfg(feature = "all-tests")]
 mod web_ui;
+#[cfg(feature = "all-tests")]
 mod webhooks;
+#[cfg(feature = "all-tests")]
 mod workload;

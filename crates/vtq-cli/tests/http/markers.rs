@@ -252,7 +252,6 @@ async fn filled_site() -> Site {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn stored_text_appears_only_where_it_is_allowed_and_audited() {
     let site = filled_site().await;
     let mut results = Results::default();

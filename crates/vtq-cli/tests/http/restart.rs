@@ -74,7 +74,7 @@ async fn sigterm_finishes_changes_and_ends_long_polls() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn shutdown_cancels_overdue_changes_and_releases_messages_of_a_stalled_client() {
     let site = Site::new().await;
     // The response exceeds the buffers of the connection.

@@ -99,7 +99,6 @@ async fn each_route_accepts_only_its_scopes_and_queues() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn without_a_valid_token_at_most_viewing_is_allowed() {
     let rights = Rights { may_read: true, may_act: true };
     let (open, private) =

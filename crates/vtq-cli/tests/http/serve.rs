@@ -17,7 +17,6 @@ fn run(site: &Site, line: &str) -> (i32, String) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn token_works_from_its_creation_to_its_revocation_without_a_restart() {
     let site = Site::new().await;
     let (server, client) = (Server::start(site.db.url(), &[]), client());
@@ -158,7 +157,6 @@ async fn loopback_server_accepts_its_token_without_allow() {
 
 /// A connection is closed only after a long time without a statement, so this also shows that nothing polls.
 #[tokio::test]
-#[ignore = "long"]
 async fn server_without_visitors_closes_its_connections_and_reconnects_on_demand() {
     let db = TestDb::with_queue().await;
     let server = Server::start(&format!("{}?application_name=idle", db.url()), &["--allow", "read,act"]);

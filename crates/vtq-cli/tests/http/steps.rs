@@ -84,7 +84,6 @@ async fn page_says_what_a_job_waits_for_and_names_steps_only_for_readers() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn page_stays_small_at_the_limits_and_keeps_the_open_step() {
     let site = with_waiting_job().await;
     site.sql(
@@ -103,7 +102,6 @@ async fn page_stays_small_at_the_limits_and_keeps_the_open_step() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn dead_letter_has_advice_and_is_retried_from_the_start_on_request() {
     let button =
         request("POST", "/q/orders/1/redrive?from_start=true", None).header("origin", "http://localhost");

@@ -14,7 +14,6 @@ use crate::site::{LIMIT, Site, request};
 const ALL: Rights = Rights { may_read: true, may_act: true };
 
 #[tokio::test]
-#[ignore = "long"]
 async fn named_token_signs_in_until_it_is_revoked() {
     let site = Site::with(|page| page.private()).await;
     let token = site.token("ann", &[Scope::View], None).await;
@@ -72,7 +71,6 @@ async fn page_names_its_visitor_who_can_sign_out() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn operations_name_the_token_and_record_their_count() {
     let site = Site::new().await;
     for class in ["A", "A", "B", "C", "D", "E", "F"] {

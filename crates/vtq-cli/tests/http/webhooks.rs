@@ -16,7 +16,6 @@ async fn next_message(site: &Site) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn worker_receives_the_exact_bytes_of_any_body() {
     let site = Site::new().await;
     let mut bodies: Vec<Vec<u8>> = [

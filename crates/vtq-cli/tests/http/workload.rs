@@ -174,7 +174,6 @@ fn number(text: &str) -> Option<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn every_surface_agrees_with_the_log_of_the_handler() {
     let site = Site::new().await;
     let log = run(&site).await;

@@ -42,7 +42,6 @@ async fn usage_errors_are_one_line_and_exit_with_2() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn once_exits_with_0_on_an_empty_queue() {
     let world = World::new().await;
 
@@ -53,7 +52,6 @@ async fn once_exits_with_0_on_an_empty_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn once_processes_all_ready_messages_of_each_worker_pool() {
     let world = World::new().await;
     world.client.batch_execute("SELECT vtq.create_queue('urgent'), vtq.create_queue('mails')").await.unwrap();

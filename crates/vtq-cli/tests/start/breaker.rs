@@ -3,7 +3,6 @@
 use crate::worker::{LIMIT, World};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn log_reports_the_circuit_breaker_without_the_error_text() {
     let world = World::with_options(r#"{"backoff": {"base": 0.5}}"#).await;
     for _ in 0..12 {

@@ -18,7 +18,6 @@ fn pipe_handler(reply: &serde_json::Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn handlers_store_json_text_as_given() {
     let server = Server::start(|_| Some(("500 Internal Server Error".into(), ERROR.into())));
     let handlers = [

@@ -166,7 +166,6 @@ async fn headers_too_long_for_the_environment_fail_permanently() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn command_that_cannot_be_started_costs_no_attempt() {
     let world = World::new().await;
     let id = world.send("1").await;

@@ -53,7 +53,6 @@ fn children(parent: Pid) -> Vec<Pid> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn process_1_reaps_orphaned_processes() {
     let world = World::with_options(r#"{"timeout": 1}"#).await;
     // The shell dies of SIGTERM before what it runs, which is then nobody's child.

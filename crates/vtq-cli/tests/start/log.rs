@@ -102,7 +102,6 @@ async fn quiet_worker_logs_only_problems() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn log_contains_no_payload_header_or_error_text() {
     // The last handler runs until its timeout: retries that come due meanwhile would keep the worker from its end.
     let world = World::with_options(r#"{"timeout": 1, "backoff": {"base": 1000, "max": 1000}}"#).await;
@@ -143,7 +142,6 @@ async fn paused_queue_is_logged_with_its_reason_and_the_fix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn pause_after_startup_is_logged_too() {
     let world = World::new().await;
     world.send("1").await;

@@ -23,7 +23,6 @@ async fn until_status(address: &str, path: &str, status: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn livez_fails_only_for_a_rejected_password_that_a_restart_can_replace() {
     let world = World::new().await;
     let cluster = own_cluster(|builder| builder);

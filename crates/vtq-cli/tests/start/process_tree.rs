@@ -33,7 +33,6 @@ async fn assert_released(world: &World, worker: Worker, id: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn signal_to_all_processes_releases_the_message_in_either_order() {
     vtq_tests::let_children_be_interrupted();
     let world = World::with_options(r#"{"max_attempts": 1}"#).await;
@@ -67,7 +66,6 @@ async fn signal_to_all_processes_releases_the_message_in_either_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn sigterm_to_the_handler_alone_is_a_failure() {
     let run = async |kind| {
         let world = World::new().await;

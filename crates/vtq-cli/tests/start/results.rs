@@ -63,7 +63,6 @@ async fn response_body_of_url_is_the_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn explain_shows_the_progress_of_exec_and_pipe() {
     let work = format!("{PROGRESS}; until [ -e finish ]; do sleep 0.05; done");
     let exec = format!("{work}; echo 7");

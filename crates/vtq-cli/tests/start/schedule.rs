@@ -6,7 +6,6 @@ use serde_json::Value;
 use crate::worker::World;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn handler_gets_the_scheduled_time_and_schedule_errors_are_logged() {
     let world = World::new().await;
     let add = "SELECT vtq.schedule_add('good', '* * * * * *', 'q', '1'), vtq.schedule_add('bad', '61 * * * *', 'q', '1')";

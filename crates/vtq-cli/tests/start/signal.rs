@@ -46,7 +46,6 @@ async fn sigterm_lets_running_commands_finish_and_releases_the_rest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn drain_timeout_releases_running_messages_and_exits_with_3() {
     let world = ten_messages().await;
     let worker =
@@ -211,7 +210,6 @@ async fn ignored_signal_stays_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn worker_waits_for_an_unavailable_database_and_can_be_stopped_meanwhile() {
     let mut cluster = own_cluster(|builder| builder);
     vtq_tests::install(&cluster.url()).await;

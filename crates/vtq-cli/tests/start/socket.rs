@@ -115,7 +115,6 @@ async fn several_jobs_are_in_flight_and_finish_in_any_order() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn frames_carry_progress_and_requested_return_values() {
     let world = World::new().await;
     world.send_with("1", KIND_A).await;
@@ -186,7 +185,6 @@ async fn ack_in_the_handlers_transaction_counts_as_done() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn handler_that_ignores_its_timeout_keeps_its_slot() {
     let world = World::new().await;
     let send =
@@ -210,7 +208,6 @@ async fn handler_that_ignores_its_timeout_keeps_its_slot() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn signals_and_stop_frames_only_begin_the_shutdown() {
     let world = World::new().await;
     let id = world.send_with("1", KIND_A).await;
@@ -230,7 +227,6 @@ async fn signals_and_stop_frames_only_begin_the_shutdown() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn closed_socket_leaves_running_messages_without_an_outcome() {
     let world = World::with_options(r#"{"visibility_timeout": 600}"#).await;
     let id = world.send_with("1", KIND_A).await;
@@ -336,7 +332,6 @@ async fn worker_runs_although_its_role_cannot_apply_the_manifest() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn pattern_takes_only_queues_for_which_the_manifest_has_jobs() {
     let world = World::new().await;
     world.send_with("1", KIND_A).await;
@@ -360,7 +355,6 @@ async fn pattern_takes_only_queues_for_which_the_manifest_has_jobs() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn process_learns_that_the_drain_has_begun_and_finishes_its_job() {
     let world = World::new().await;
     world.send_with("1", KIND_A).await;

@@ -6,7 +6,6 @@ use vtq_tests::wait_until;
 use crate::worker::{LIMIT, World, wait_for_end};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn timed_out_command_may_clean_up() {
     let world = World::with_options(r#"{"timeout": 1}"#).await;
     let id = world.send("1").await;
@@ -25,7 +24,6 @@ async fn timed_out_command_may_clean_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn group_that_ignores_sigterm_is_killed_after_the_grace() {
     let world = World::with_options(r#"{"timeout": 1}"#).await;
     let id = world.send("1").await;
@@ -42,7 +40,6 @@ async fn group_that_ignores_sigterm_is_killed_after_the_grace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn cancelled_message_stops_its_command() {
     let world = World::new().await;
     let id = world.send("1").await;
@@ -61,7 +58,6 @@ async fn cancelled_message_stops_its_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn timed_out_child_is_replaced() {
     let world = World::with_options(r#"{"timeout": 2}"#).await;
     let slow = world.send("\"slow\"").await;

@@ -117,7 +117,6 @@ async fn spans_are_exported_with_a_timeout_of_zero_and_empty_variables() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn collector_is_reached_with_its_certificate_and_a_client_certificate() {
     let world = World::new().await;
     let client = rcgen::generate_simple_self_signed(["worker".to_owned()]).unwrap();

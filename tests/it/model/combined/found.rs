@@ -45,7 +45,6 @@ fn request(request: Request) -> Step {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn new_payload_does_not_inherit_the_checkpoints_of_a_moved_job() {
     run(&[
         request(Request::Save { name: CHECKPOINTS[0], value: 2 }),
@@ -57,7 +56,6 @@ async fn new_payload_does_not_inherit_the_checkpoints_of_a_moved_job() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn cancellation_with_an_old_snapshot_does_not_miss_children() {
     let children = vec![(Queue::Other, Item { n: 2, key: None, lane: None })];
     run(&[
@@ -70,7 +68,6 @@ async fn cancellation_with_an_old_snapshot_does_not_miss_children() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn signal_is_forwarded_after_the_source_of_a_move_is_renamed() {
     run(&[
         request(Request::Save { name: CHECKPOINTS[0], value: 2 }),
@@ -83,7 +80,6 @@ async fn signal_is_forwarded_after_the_source_of_a_move_is_renamed() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn second_purge_cancels_a_restored_grandchild_below_a_purged_child() {
     let start = |n, queue| {
         let request = Request::Start {

@@ -40,7 +40,6 @@ const SEEDS_PER_CLUSTER: u64 = 48;
 const MAX_SEEDS: u64 = 300;
 
 #[tokio::test]
-#[ignore = "long"]
 async fn histories_that_publish_and_resend_follow_the_rules() {
     let mut database = Database::start().await;
     let mut writers = BTreeSet::new();
@@ -62,13 +61,11 @@ async fn histories_that_publish_and_resend_follow_the_rules() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn random_histories_follow_the_rules() {
     search_seeds(0, SEEDS, coverage::STEPS).await;
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn histories_that_change_whole_queues_follow_the_rules() {
     search_seeds(
         generator::FIRST_ADMIN_SEED,
@@ -79,7 +76,6 @@ async fn histories_that_change_whole_queues_follow_the_rules() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn histories_with_steps_follow_the_rules() {
     // From this seed, few histories are needed until every function has had an effect.
     let needed = format!("{} {}", coverage::JOB_STEPS, coverage::SITUATIONS);
@@ -87,7 +83,6 @@ async fn histories_with_steps_follow_the_rules() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn histories_with_tries_follow_the_rules() {
     let needed = format!("{} {}", coverage::TRY_STEPS, coverage::TRY_SITUATIONS);
     search_seeds(generator::FIRST_TRY_SEED, STEP_SEEDS, &needed).await;
@@ -95,7 +90,6 @@ async fn histories_with_tries_follow_the_rules() {
 
 /// The rules know nothing of a restore, so every batch and every parent must end as it would without one.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn histories_that_are_dumped_and_restored_follow_the_rules() {
     let mut database = Database::start().await;
     let mut writers = BTreeSet::new();

@@ -223,7 +223,6 @@ const MUTATIONS: &[Mutation] = &[
 ];
 
 #[tokio::test]
-#[ignore = "long"]
 async fn the_model_detects_each_broken_rule() {
     let mut database = Database::start().await;
     for Mutation { rule, replacements, features, kinds, inspects, seed } in MUTATIONS {

@@ -12,7 +12,6 @@ const SEEDS: u64 = 12;
 const STEPS: usize = 80;
 
 #[tokio::test]
-#[ignore = "long"]
 async fn results_follow_their_messages() {
     let mut database = Database::start().await;
     let mut stored_ct = 0;

@@ -6,7 +6,6 @@ use crate::sql::promises::steps::parent;
 use crate::sql::promises::steps_after_failure::dead_parent;
 
 #[tokio::test]
-#[ignore = "long"]
 async fn audit_log_names_the_children_that_an_operation_has_cancelled() {
     for (action, call) in [
         ("cancel", "cancel_all('q', '{}', act => ACT)"),

@@ -60,7 +60,6 @@ async fn maintenance_merges_the_counts_of_single_sends() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn doctor_reports_batches_that_stay_open_or_are_not_finished() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.batch_create(), vtq.fan_out('q', '{1}'); DELETE FROM vtq.q").await;
@@ -74,7 +73,6 @@ async fn doctor_reports_batches_that_stay_open_or_are_not_finished() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn doctor_reports_a_batch_whose_members_make_no_progress() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.fan_out('q', '{1,2}'); SELECT vtq.read('q', '1 h')").await;
@@ -135,7 +133,6 @@ async fn checking_a_batch_does_not_scan_its_members_or_the_other_messages() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn sweeps_reach_a_batch_behind_hundreds_of_unfinished_ones() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.fan_out('q', '{1}') FROM generate_series(1, 250); DELETE FROM vtq.q WHERE batch_id IN (150, 250)").await;

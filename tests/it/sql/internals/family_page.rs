@@ -7,7 +7,6 @@ use crate::sql::promises::family::{rows_read, start};
 use crate::sql::session::Session;
 
 #[tokio::test]
-#[ignore = "long"]
 async fn page_reads_rows_in_proportion_to_ten_thousand_dead_children() {
     const CHILDREN: u32 = 10_000;
     let (s, mut heard) = Session::with_queue("{}").await.overheard().await;

@@ -43,7 +43,6 @@ async fn front(s: &Session) -> Option<i64> {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn worker_skips_the_messages_that_other_workers_have_read() {
     let s = filled("{}", 60_000).await;
 

@@ -111,7 +111,6 @@ async fn restored_interrupted_message_is_refunded_once() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn message_that_a_transaction_has_locked_is_not_interrupted() {
     let s = Session::with_queue("{}").await;
     s.run(&format!("SELECT vtq.send('q', '1'); {CLAIM}")).await;

@@ -211,7 +211,6 @@ async fn failures_of_several_hours_are_dated_by_their_first_hour() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn kind_is_named_while_its_failures_outnumber_the_successes_but_not_once_the_others_fail() {
     let s = with_failing_kind().await;
     fail(&s, "sync", 300).await;
@@ -242,7 +241,6 @@ async fn doctor_quotes_a_kind_for_the_shell() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn cost_of_a_failing_kind_does_not_grow_with_its_failures() {
     let s = with_failing_kind().await;
     fail(&s, "sync", 500).await;

@@ -38,6 +38,7 @@ async fn lease_that_expired_during_an_outage_is_renewed() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn lease_of_a_worker_that_crashed_before_the_outage_is_not_renewed() {
     let s = with_expired_lease("31 s").await;
 
@@ -47,6 +48,7 @@ async fn lease_of_a_worker_that_crashed_before_the_outage_is_not_renewed() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn lease_that_expired_before_the_outage_is_not_renewed() {
     let s = with_expired_lease("1 s").await;
 
@@ -56,6 +58,7 @@ async fn lease_that_expired_before_the_outage_is_not_renewed() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn fresh_lease_is_not_shortened_after_an_outage() {
     let s = with_expired_lease("1 s").await;
     s.run("UPDATE vtq.q SET vt = clock_timestamp() + interval '20 s'").await;
@@ -65,6 +68,7 @@ async fn fresh_lease_is_not_shortened_after_an_outage() {
 
 /// A worker asks this when a handler has settled its message itself.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn superseded_failure_is_not_counted_as_a_dead_letter() {
     let s = Session::with_queue("{}").await;
     let send = "SELECT vtq.send('q', '1', unique_key => 'k', unique_until => 'started')";

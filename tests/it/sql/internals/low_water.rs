@@ -115,6 +115,7 @@ async fn mark_stays_before_an_uncommitted_send() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn mark_stays_before_a_lease_and_a_delayed_message() {
     let s = Session::with_queue("{}").await;
     let _holder = mark(&s).await;
@@ -156,7 +157,7 @@ async fn messages_that_return_to_an_old_position_are_read_immediately() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn next_mark_finds_an_insert_with_an_old_ready_at() {
     // In the second case, the mark has never seen a message.
     for statement in ["SELECT vtq.send('q', '1')", "SELECT"] {
@@ -172,6 +173,7 @@ async fn next_mark_finds_an_insert_with_an_old_ready_at() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn audit_finds_a_message_that_was_moved_back_by_hand() {
     let s = Session::with_queue("{}").await;
     let _holder = mark(&s).await;
@@ -188,6 +190,7 @@ async fn audit_finds_a_message_that_was_moved_back_by_hand() {
 
 /// `pg_dump` has such a snapshot.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn snapshot_sees_a_mark_that_matches_its_messages() {
     let s = Session::with_queue("{}").await;
     let _holder = mark(&s).await;
@@ -202,6 +205,7 @@ async fn snapshot_sees_a_mark_that_matches_its_messages() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn mark_from_the_future_is_discarded() {
     let s = Session::with_queue("{}").await;
     let _holder = mark(&s).await;
@@ -215,6 +219,7 @@ async fn mark_from_the_future_is_discarded() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn worker_role_keeps_a_mark_and_other_roles_read_without_it() {
     let s = Session::with_queue("{}").await;
     let role = Role::create(&s, "worker").await;
@@ -237,7 +242,7 @@ async fn worker_role_keeps_a_mark_and_other_roles_read_without_it() {
 
 /// In a shared cluster, the transactions of other tests would keep the dead rows.
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn queue_has_a_mark_only_while_a_snapshot_keeps_its_dead_rows() {
     let cluster = own_cluster(|cluster| cluster.setting("autovacuum", "off"));
     let url = cluster.socket_url_for("postgres");

@@ -35,7 +35,6 @@ async fn new_queue_has_at_most_37_relations() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn small_archive_among_many_queues_gets_partitions_that_span_its_retention() {
     let s = among_many_queues().await;
 
@@ -55,7 +54,6 @@ async fn small_archive_among_many_queues_gets_partitions_that_span_its_retention
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn partitions_of_several_days_keep_the_retention_and_the_statistics() {
     let s = among_many_queues().await;
     let role = Role::create(&s, "worker").await;
@@ -104,7 +102,6 @@ async fn payloads_use_lz4_where_the_server_has_it_unless_the_owner_chose_a_metho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn doctor_warns_before_a_dump_overflows_the_lock_table() {
     let mut cluster = own_cluster(|builder| builder.setting("max_connections", "10"));
     install(&cluster.url()).await;

@@ -80,7 +80,7 @@ async fn filled(rows: i32, ready_at: &str) -> Session {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn an_empty_table_is_not_scanned() {
     let s = filled(0, "now()").await;
 
@@ -88,7 +88,7 @@ async fn an_empty_table_is_not_scanned() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn a_hundred_thousand_ready_messages_are_not_scanned() {
     let s = filled(100_000, "now()").await;
 
@@ -96,7 +96,7 @@ async fn a_hundred_thousand_ready_messages_are_not_scanned() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn three_hundred_thousand_delayed_messages_are_not_scanned() {
     let s = filled(300_000, "now() + interval '1 day'").await;
 
@@ -104,7 +104,7 @@ async fn three_hundred_thousand_delayed_messages_are_not_scanned() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn a_table_of_dead_rows_is_not_scanned() {
     let s = filled(50_000, "now()").await;
     s.run("DELETE FROM vtq.q").await;
@@ -138,7 +138,7 @@ async fn a_million_delayed_messages_cost_a_reader_nothing() {
 /// The verbs that a session plans once, while the queue is small, are as good when it is large: what walks all of a small
 /// table, because that is cheap, would walk all of a large one.
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn plans_for_a_small_queue_are_good_for_a_large_one() {
     for rows in [0, 200] {
         plans_hold_when_the_queue_grows_from(rows).await;
@@ -165,7 +165,7 @@ async fn plans_hold_when_the_queue_grows_from(rows: i32) {
 /// The state that a queue is in most of the time: analyzed when nothing was in it. To the planner all of its indexes are
 /// alike then, and one that has a column somewhere is as good as one that begins with it.
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn plans_for_a_queue_analyzed_when_empty_are_good_for_a_full_one() {
     let s = filled(0, "now()").await;
     let leases = |qty: i32| {
@@ -214,7 +214,7 @@ async fn plans_for_a_queue_analyzed_when_empty_are_good_for_a_full_one() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn admission_does_not_scan_all_arrivals() {
     let s = Session::with_queue(r#"{"unlogged": true}"#).await;
     s.run("ALTER TABLE vtq.q SET (autovacuum_enabled = false)").await;
@@ -232,6 +232,7 @@ async fn admission_does_not_scan_all_arrivals() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn admission_to_a_paused_group_does_not_scan_its_waiting_messages() {
     let s = Session::with_queue(r#"{"unlogged": true, "group_on_dead": "pause"}"#).await;
     s.run("ALTER TABLE vtq.q SET (autovacuum_enabled = false)").await;
@@ -251,6 +252,7 @@ async fn admission_to_a_paused_group_does_not_scan_its_waiting_messages() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn send_does_not_scan_the_sleepers_of_other_queues() {
     let s = Session::with_queue("{}").await;
     s.run(
@@ -266,6 +268,7 @@ async fn send_does_not_scan_the_sleepers_of_other_queues() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn claims_and_lease_extensions_are_hot_updates() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', array_agg(to_jsonb(repeat('x', 200)))) FROM generate_series(1, 1000)")
@@ -309,6 +312,7 @@ async fn a_claim_touches_no_index() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn queue_tables_have_their_storage_parameters() {
     let s = Session::with_queue("{}").await;
 

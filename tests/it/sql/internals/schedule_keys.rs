@@ -98,7 +98,6 @@ async fn due_runs_keep_their_keys_when_the_schedule_is_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn a_worker_role_sends_keyed_runs_only_through_the_owners_functions() {
     let owner = with_schedule("unique_key => 'k', group_key => 'g'").await;
     let role = Role::create(&owner, "worker").await;

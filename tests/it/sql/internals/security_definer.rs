@@ -46,7 +46,7 @@ async fn assert_rejected(worker: &Session, call: &str) {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn worker_role_maintains_its_queue() {
     let (owner, worker, role) = worker().await;
     owner
@@ -74,6 +74,7 @@ async fn worker_role_maintains_its_queue() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn worker_role_sends_the_schedules_of_its_queue() {
     let (owner, worker, role) = worker().await;
     let due = "SELECT name FROM vtq._due_for('{q,other}', 10)";
@@ -92,6 +93,7 @@ async fn worker_role_sends_the_schedules_of_its_queue() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn worker_role_cannot_forge_run_times() {
     let (owner, worker, role) = worker().await;
     for (ticks, next) in [
@@ -165,7 +167,7 @@ async fn index_function_cannot_use_the_privileges_of_a_superuser_session() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn set_role_determines_the_caller() {
     let (owner, worker, role) = worker().await;
     let other = Role::create(&owner, "other").await;
@@ -267,6 +269,7 @@ async fn owner_runs_no_code_of_other_roles() {
 
 /// A role that may create tables in the schema puts one of its own where an archive was.
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn owner_copies_no_code_of_other_roles_into_a_partition() {
     let s = Session::with_queue("{}").await;
     let mate = Role::create(&s, "mate").await;
@@ -298,6 +301,7 @@ async fn owner_copies_no_code_of_other_roles_into_a_partition() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn temporary_types_and_tables_of_a_worker_do_not_run_as_the_owner() {
     let (owner, worker, role) = worker().await;
     worker
@@ -325,7 +329,7 @@ async fn temporary_types_and_tables_of_a_worker_do_not_run_as_the_owner() {
 
 /// A function that is called by one which runs as its owner has a path of its own, and must keep temporary types last too.
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn functions_reached_as_the_owner_search_pg_temp_last() {
     let s = Session::new().await;
     // Calls are found by their names in the text, without its comments and its strings.
@@ -348,6 +352,7 @@ async fn functions_reached_as_the_owner_search_pg_temp_last() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn security_definer_functions_search_pg_temp_last() {
     let s = Session::new().await;
     // Without pg_temp in the list it comes first, for tables and types:
@@ -374,6 +379,7 @@ async fn security_definer_functions_search_pg_temp_last() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn a_temporary_type_does_not_run_as_the_owner() {
     let s = Session::with_queue("{}").await;
     let worker = Role::create(&s, "worker").await;

@@ -74,6 +74,7 @@ async fn role_with_only_create_installs_and_uses_everything() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn every_function_pins_its_search_path() {
     let s = Session::new().await;
     // The exception is a private SQL expression that reads no table. The planner inlines it only without settings, and
@@ -124,6 +125,7 @@ async fn objects_early_in_the_callers_search_path_have_no_effect() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn temporary_tables_named_like_catalogs_have_no_effect() {
     let s = Session::new().await;
     s.run("CREATE TEMP TABLE pg_class (x int); CREATE TEMP TABLE pg_inherits (x int)").await;
@@ -137,7 +139,7 @@ async fn temporary_tables_named_like_catalogs_have_no_effect() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn calls_do_not_change_the_callers_settings() {
     let s = Session::new().await;
     let sql = "SELECT name || '=' || setting FROM pg_settings ORDER BY name";
@@ -154,7 +156,7 @@ async fn calls_do_not_change_the_callers_settings() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn unusual_session_settings_have_no_effect() {
     let s = Session::new().await;
     s.run(

@@ -238,7 +238,6 @@ async fn doctor_checks_every_table() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn each_purpose_has_exactly_the_described_privileges() {
     let s = Session::with_queue("{}").await;
     let role = Role::create(&s, "user").await;

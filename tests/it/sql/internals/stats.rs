@@ -131,7 +131,6 @@ async fn work_grant_allows_flushing_and_read_grant_allows_reading() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn frequent_failures_are_estimated_and_rare_ones_are_counted() {
     let s = Session::with_queue("{}").await;
     s.run(

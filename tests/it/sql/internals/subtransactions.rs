@@ -26,7 +26,6 @@ fn batch(verb: &str) -> String {
 
 /// Uses a dedicated server, where every running transaction id belongs to the transaction under test.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn batches_keep_fewer_than_64_subtransactions() {
     let cluster = own_cluster(|builder| builder.setting("autovacuum", "off"));
     Vtq::connect(&cluster.url()).await.unwrap().migrate_with_pgmq().await.unwrap();

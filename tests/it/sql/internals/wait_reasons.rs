@@ -110,7 +110,6 @@ async fn unknown_reason_is_rejected() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn more_suspended_jobs_than_a_list_of_candidates_holds_are_paged() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', array_fill('1'::jsonb, '{6000}'))").await;

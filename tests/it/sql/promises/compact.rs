@@ -25,6 +25,7 @@ async fn compaction(s: &Session) -> Value {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn an_old_snapshot_does_not_keep_a_table_large() {
     let s = with_large_table().await;
     let forgotten = s.another().await;
@@ -47,6 +48,7 @@ async fn an_old_snapshot_does_not_keep_a_table_large() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn table_with_many_live_rows_is_not_compacted() {
     let s = with_large_table().await;
 
@@ -56,6 +58,7 @@ async fn table_with_many_live_rows_is_not_compacted() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn table_in_use_is_skipped_without_a_long_wait() {
     let s = with_large_table().await;
     let user = s.another().await;
@@ -74,6 +77,7 @@ async fn table_in_use_is_skipped_without_a_long_wait() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn result_stays_pending_for_a_caller_that_waited_for_a_compaction() {
     let s = with_large_table().await;
     s.run("DELETE FROM vtq.q WHERE msg_id > 1; SELECT vtq.request_result('q', 1)").await;
@@ -87,6 +91,7 @@ async fn result_stays_pending_for_a_caller_that_waited_for_a_compaction() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn small_table_is_not_compacted() {
     let s = Session::with_queue(r#"{"compaction": true}"#).await;
 
@@ -128,6 +133,7 @@ async fn senders_and_workers_lose_nothing_to_a_compaction() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn a_transaction_that_cannot_see_every_message_does_not_compact() {
     for level in ["REPEATABLE READ", "SERIALIZABLE"] {
         let s = with_large_table().await;
@@ -149,6 +155,7 @@ async fn file(s: &Session) -> u32 {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn by_default_an_older_snapshot_still_sees_the_live_messages() {
     let s = with_large_table().await;
     s.run(r#"SELECT vtq.set_queue('q', '{"compaction": "default"}'); DELETE FROM vtq.q WHERE msg_id > 10"#)
@@ -208,6 +215,7 @@ async fn compaction_skips_a_table_that_other_objects_depend_on() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn compaction_keeps_the_values_of_added_columns() {
     let s = Session::with_queue(r#"{"compaction": true}"#).await;
     s.run(&format!(
@@ -226,6 +234,7 @@ async fn compaction_keeps_the_values_of_added_columns() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn compaction_that_would_lose_a_row_is_rolled_back() {
     let s = with_large_table().await;
     // An event trigger is the one way to run code in the middle of a compaction.

@@ -146,7 +146,6 @@ fn is_damage(line: &str) -> bool {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn external_schema_changes_are_reported_and_fixed_by_their_remedy() {
     for (harm, code, says) in DAMAGE {
         let s = Session::with_queue("{}").await;

@@ -136,6 +136,7 @@ async fn doctor_names_the_standby_and_the_slot_that_cause_growth() {
 
 /// Since PostgreSQL 18, `pg_stat_activity` lists such a client with a snapshot and without a database, like a WAL sender.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg(feature = "all-tests")]
 async fn a_connecting_client_is_not_reported_as_a_standby() {
     let cluster = start(&[("autovacuum_naptime", "1h")]).await;
     let client = connect(&cluster.url()).await;
@@ -160,6 +161,7 @@ async fn a_connecting_client_is_not_reported_as_a_standby() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn doctor_reports_a_large_table_that_is_mostly_empty() {
     let s = Session::with_queue("{}").await;
     let writer = s.another().await;
@@ -185,6 +187,7 @@ async fn doctor_reports_a_large_table_that_is_mostly_empty() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn a_role_that_cannot_see_the_cause_of_growth_gets_the_privilege() {
     let s = Session::with_queue("{}").await;
     let role = Role::create(&s, "monitor").await;

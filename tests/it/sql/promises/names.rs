@@ -40,7 +40,7 @@ async fn shortest_and_longest_name_work_end_to_end() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn name_of_any_length_works_end_to_end_or_is_rejected() {
     check_lengths(1..=64).await;
 }
@@ -66,6 +66,7 @@ async fn check_lengths(lengths: impl IntoIterator<Item = usize>) {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn no_identifier_derived_from_the_longest_name_is_truncated() {
     let s = Session::new().await;
     let (client, mut heard) = s.overheard().await;
@@ -86,6 +87,7 @@ async fn no_identifier_derived_from_the_longest_name_is_truncated() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn invalid_names_are_rejected_with_the_rule() {
     let s = Session::new().await;
     s.run("CREATE TABLE canary (); CREATE TABLE vtq.canary ()").await;
@@ -162,6 +164,7 @@ async fn invalid_names_are_rejected_with_the_rule() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn no_function_accepts_an_invalid_or_missing_name() {
     let s = Session::with_queue("{}").await;
     // Each with the arguments it cannot do without; the rest are null.
@@ -181,6 +184,7 @@ async fn no_function_accepts_an_invalid_or_missing_name() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn lookalike_character_is_shown_by_its_code_point() {
     let s = Session::new().await;
 
@@ -190,6 +194,7 @@ async fn lookalike_character_is_shown_by_its_code_point() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn every_function_reports_a_missing_queue() {
     let s = Session::new().await;
 
@@ -230,6 +235,7 @@ async fn all_calls(s: &Session) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn hyphens_reserved_words_and_catalog_names_are_valid_queue_names() {
     let s = Session::new().await;
     let names = [
@@ -268,6 +274,7 @@ async fn hyphens_reserved_words_and_catalog_names_are_valid_queue_names() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn queue_named_like_an_object_of_another_queue_is_independent() {
     let s = Session::new().await;
     let names = [
@@ -308,6 +315,7 @@ async fn queue_named_like_an_object_of_another_queue_is_independent() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn uppercase_name_is_not_an_alias_of_a_queue() {
     let s = Session::new().await;
     s.run("SELECT vtq.create_queue('myqueue')").await;
@@ -321,6 +329,7 @@ async fn uppercase_name_is_not_an_alias_of_a_queue() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn longest_name_receives_notifications() {
     let s = Session::new().await;
     let name = "q".repeat(47);

@@ -30,6 +30,7 @@ where
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn concurrent_duplicate_failure_is_recorded_once_with_the_same_result() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
@@ -45,6 +46,7 @@ async fn concurrent_duplicate_failure_is_recorded_once_with_the_same_result() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn concurrent_duplicate_final_failure_creates_one_dead_letter() {
     let s = Session::with_queue(r#"{"max_attempts": 1}"#).await;
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
@@ -61,6 +63,7 @@ async fn concurrent_duplicate_final_failure_creates_one_dead_letter() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn an_ack_that_waits_for_a_cancellation_is_stale() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
@@ -74,6 +77,7 @@ async fn an_ack_that_waits_for_a_cancellation_is_stale() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn a_failure_that_waits_for_an_ack_is_stale() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
@@ -87,6 +91,7 @@ async fn a_failure_that_waits_for_an_ack_is_stale() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn ack_succeeds_when_the_competing_transaction_rolls_back() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
@@ -99,6 +104,7 @@ async fn ack_succeeds_when_the_competing_transaction_rolls_back() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn only_one_of_two_concurrent_redrives_succeeds() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q'); SELECT vtq.dead_letter('q', 1, 1)").await;
@@ -134,6 +140,7 @@ async fn four_concurrently(s: &Session, sql: &'static str) -> i64 {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn concurrent_sweeps_redrives_and_purges_process_each_message_once() {
     let s = Session::with_queue("{}").await;
     s.run(
@@ -151,6 +158,7 @@ async fn concurrent_sweeps_redrives_and_purges_process_each_message_once() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn concurrent_create_and_drop_leave_a_complete_queue_or_none() {
     let s = Session::new().await;
     let mut sessions = Vec::new();
@@ -181,6 +189,7 @@ const CLAIM: &str =
     "SELECT msg_id FROM vtq.\"_q.quick_claim\"('1 min', 3, '{-infinity}', '{0}', 1) ORDER BY 1";
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn claim_skips_messages_that_an_open_transaction_has_read() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', '{1,2,3,4,5,6,7}'); SELECT vtq.read('q'); SELECT vtq.fail('q', 1, 1, NULL, '0 s')")
@@ -198,6 +207,7 @@ async fn claim_skips_messages_that_an_open_transaction_has_read() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn quick_claim_leases_like_a_plain_claim_and_locks_no_row() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', '{1,1,1,1}')").await;
@@ -213,6 +223,7 @@ async fn quick_claim_leases_like_a_plain_claim_and_locks_no_row() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn concurrent_claims_and_reads_deliver_each_message_once() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send_batch('q', array_fill('1'::jsonb, ARRAY[6000]))").await;

@@ -652,7 +652,7 @@ async fn acknowledgement_of_a_child_does_not_grow_with_its_siblings() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn empty_read_does_not_grow_with_the_waiting_parents() {
     let s = Session::with_queue("{}").await;
     let mut counts = Vec::new();

@@ -259,7 +259,7 @@ async fn later_element_of_a_batch_replaces_an_earlier_one_with_its_key() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
+#[cfg(feature = "all-tests")]
 async fn a_hundred_thousand_keys_keep_their_order() {
     let s = Session::with_queue("{}").await;
     let batch = "SELECT place, msg_id, outcome FROM vtq.send_batch_report('q',

@@ -88,6 +88,7 @@ async fn key_is_never_taken_twice_under_random_concurrent_calls() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn a_second_sender_waits_for_the_first_ones_transaction() {
     let s = Session::with_queue("{}").await;
 
@@ -99,6 +100,7 @@ async fn a_second_sender_waits_for_the_first_ones_transaction() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn second_sender_succeeds_when_the_first_rolls_back() {
     let s = Session::with_queue("{}").await;
 
@@ -111,6 +113,7 @@ async fn second_sender_succeeds_when_the_first_rolls_back() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn skipping_sender_does_not_wait_for_a_lock_on_the_message() {
     let s = Session::with_queue("{}").await;
     let other = s.another().await;
@@ -125,6 +128,7 @@ async fn skipping_sender_does_not_wait_for_a_lock_on_the_message() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn a_key_is_taken_until_the_ack_has_committed() {
     for (unique_for, outcome) in [("NULL", "sent"), ("'1 h'", "skipped")] {
         let s = Session::with_queue("{}").await;
@@ -144,6 +148,7 @@ async fn a_key_is_taken_until_the_ack_has_committed() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn failure_concurrent_with_a_send_is_superseded_after_the_send_commits() {
     for (end, outcome, left) in
         [("COMMIT", "superseded", json!([[2, 2]])), ("ROLLBACK", "retry", json!([[1, 1]]))]
@@ -162,6 +167,7 @@ async fn failure_concurrent_with_a_send_is_superseded_after_the_send_commits() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn replacement_concurrent_with_a_read_is_skipped_and_reported() {
     let s = Session::with_queue("{}").await;
     send(&s, 1, "").await;
@@ -179,6 +185,7 @@ async fn replacement_concurrent_with_a_read_is_skipped_and_reported() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn two_senders_that_supersede_one_retry_create_one_message() {
     let s = Session::with_queue("{}").await;
     send(&s, 1, ", unique_until => 'started'").await;
@@ -195,6 +202,7 @@ async fn two_senders_that_supersede_one_retry_create_one_message() {
 }
 
 #[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn redrive_concurrent_with_a_send_of_its_key_is_rejected() {
     let s = Session::with_queue("{}").await;
     send(&s, 1, "").await;

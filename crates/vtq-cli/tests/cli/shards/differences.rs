@@ -51,7 +51,6 @@ impl Two {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn repeating_pause_all_or_resume_all_reaches_every_shard() {
     let two = Two::ready().await;
     two.run("pause q --for 1h --shard 0").done();
@@ -73,7 +72,6 @@ async fn repeating_pause_all_or_resume_all_reaches_every_shard() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn doctor_reports_different_settings_and_its_remedy_repairs_them() {
     let two = Two::ready().await;
     two.run("queue create alerts").done();
@@ -112,7 +110,6 @@ async fn equal_values_in_different_spellings_are_no_difference() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn creating_a_queue_that_a_shard_lacks_copies_its_options_and_pause() {
     let two = Two::ready().await;
     two.run("queue create alerts --shard 1").done();
@@ -150,7 +147,6 @@ async fn repeating_an_interrupted_drop_still_asks_about_the_messages() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn every_shard_gets_the_subscriptions() {
     let two = Two([Cli::with_queues(&["q"]).await, Cli::with_queues(&[]).await]);
     two.0[0].run(&["topic", "subscribe", "q", "old"]).done();
@@ -176,7 +172,6 @@ async fn every_shard_gets_the_subscriptions() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn doctor_repairs_a_partial_rename_a_missing_queue_unlogged_and_a_misplaced_schedule() {
     let two = Two::ready().await;
 

@@ -79,7 +79,6 @@ async fn set_available(db: &TestDb, is_available: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn stream_survives_a_planned_switchover_without_loss_or_duplicates() {
     let mut primary = own_cluster(|options| options);
     create_queue(&primary);
@@ -103,7 +102,6 @@ async fn stream_survives_a_planned_switchover_without_loss_or_duplicates() {
 }
 
 #[tokio::test]
-#[ignore = "long"]
 async fn refused_connection_is_retried_and_never_reported_as_possibly_sent() {
     let cli = Cli::with_queues(&["q"]).await;
     for (option, before, after) in [("--database-url", "1", "1 2"), ("--shard-urls", "1 2 1", "1 2 1 2")] {
@@ -165,7 +163,6 @@ async fn commit_that_was_rolled_back_with_its_connection_is_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn commit_without_a_response_is_reported_as_unknown_and_not_retried() {
     let cluster = own_cluster(|options| {
         options.setting("synchronous_standby_names", "absent").setting("synchronous_commit", "local")

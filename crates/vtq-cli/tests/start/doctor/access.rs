@@ -5,7 +5,6 @@ use vtq_tests::connect;
 use super::Site;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_role_is_granted_what_the_checks_need() {
     let site = Site::new("{}").await;
     let (role, url) = site.role().await;
@@ -26,7 +25,6 @@ async fn a_role_is_granted_what_the_checks_need() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn missing_grants_of_a_worker_are_restored() {
     let site = Site::new("{}").await;
     let (role, _) = site.role().await;
@@ -41,7 +39,6 @@ async fn missing_grants_of_a_worker_are_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn rows_that_a_policy_hides_are_not_reported_as_fine() {
     let site = Site::new("{}").await;
     let (role, url) = site.role().await;
@@ -55,7 +52,6 @@ async fn rows_that_a_policy_hides_are_not_reported_as_fine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn terminating_the_session_with_the_lock_makes_the_queues_readable() {
     let site = Site::new("{}").await;
     for (code, table) in [("queue.unreadable", "vtq.q"), ("catalog.locked", "vtq._queue")] {

@@ -8,7 +8,6 @@ use vtq_tests::findings::{self, read_all};
 const WITHOUT_SERVER: [&str; 2] = ["server.too_old", "server.untested"];
 
 #[test]
-#[ignore = "long"]
 fn every_finding_is_named_by_a_test() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let source = findings::source();

@@ -11,7 +11,6 @@ const FAILS_UNTIL_FIXED: &str =
     "vtq start --queues q --exec 'test -e fixed || { echo bank is down >&2; exit 1; }'";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_paused_queue_is_swept_and_resumed() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.pause('q'), vtq.send('q', '1'); UPDATE vtq.q SET expires_at = now()").await;
@@ -21,7 +20,6 @@ async fn a_paused_queue_is_swept_and_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn keyed_messages_without_a_worker_get_one() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.send('q', '1', group_key => 'a'), vtq.send('q', '2', exclusive_key => 'b')").await;
@@ -34,7 +32,6 @@ async fn keyed_messages_without_a_worker_get_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn the_queue_of_an_interrupted_benchmark_is_dropped() {
     let site = Site::new("{}").await;
     site.sql("COMMENT ON TABLE vtq.q IS 'Made by vtq bench'; SELECT vtq.send('q', '1')").await;
@@ -43,7 +40,6 @@ async fn the_queue_of_an_interrupted_benchmark_is_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn an_open_breaker_and_failures_clear_when_the_cause_is_fixed() {
     for (code, has_breaker) in [("queue.breaker_open", true), ("queue.failing", false)] {
         let backoff = r#""max_attempts": 1000, "backoff": {"kind": "fixed", "base": 0.5}"#;
@@ -61,7 +57,6 @@ async fn an_open_breaker_and_failures_clear_when_the_cause_is_fixed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_queue_that_falls_behind_gets_more_workers() {
     let site = Site::new("{}").await;
     site.sql(&format!("{OLD_BACKLOG}; SELECT vtq.read('q', '1 h')")).await;
@@ -73,7 +68,6 @@ async fn a_queue_that_falls_behind_gets_more_workers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_limit_that_holds_messages_back_is_raised() {
     for (code, options) in [
         ("queue.in_flight_limited", r#"{"max_in_flight": 1}"#),
@@ -89,7 +83,6 @@ async fn a_limit_that_holds_messages_back_is_raised() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn expiry_stops_when_a_worker_keeps_up() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.send('q', '1'); UPDATE vtq.q SET expires_at = now()").await;
@@ -104,7 +97,6 @@ async fn expiry_stops_when_a_worker_keeps_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn dead_letters_are_redriven() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.send('q', '1'); SELECT vtq.read('q'); SELECT vtq.dead_letter('q', 1, 1)").await;
@@ -113,7 +105,6 @@ async fn dead_letters_are_redriven() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_job_that_every_deployment_interrupts_gets_time_to_finish() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.send('q', '1')").await;
@@ -137,7 +128,6 @@ async fn a_job_that_every_deployment_interrupts_gets_time_to_finish() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_message_that_is_deferred_indefinitely_is_cancelled() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.send('q', '1')").await;
@@ -150,7 +140,6 @@ async fn a_message_that_is_deferred_indefinitely_is_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn releases_from_before_a_redrive_are_not_reported() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.send('q', '1')").await;
@@ -164,7 +153,6 @@ async fn releases_from_before_a_redrive_are_not_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn doubtful_options_get_a_value_that_resolves_them() {
     let site = Site::new("{}").await;
     for options in [

@@ -3,7 +3,6 @@
 use super::Site;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn damaged_objects_are_repaired() {
     let site = Site::new("{}").await;
     for (code, harm) in [
@@ -25,7 +24,6 @@ async fn damaged_objects_are_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn the_default_isolation_level_is_restored() {
     let site = Site::new("{}").await;
     let database = site.world.db.name();
@@ -36,7 +34,6 @@ async fn the_default_isolation_level_is_restored() {
 
 /// Only one program is available here, so the schema is changed back instead, until the two match again.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_newer_schema_is_reported_until_the_program_matches_it() {
     let site = Site::new("{}").await;
     site.sql("CREATE TEMPORARY TABLE ours AS SELECT * FROM vtq._migration WHERE version = 0").await;

@@ -11,7 +11,6 @@ async fn configure(site: &Site, name: &str, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn settings_and_limits_of_the_server_are_fixed() {
     let cluster = own_cluster(|builder| {
         let builder = builder.setting("max_prepared_transactions", "1").setting("max_connections", "30");
@@ -64,7 +63,6 @@ async fn settings_and_limits_of_the_server_are_fixed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_stalled_standby_is_reported_as_replication_and_not_as_a_sender() {
     let mut primary = own_cluster(|builder| builder);
     install(&primary.url()).await;

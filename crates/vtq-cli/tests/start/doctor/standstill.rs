@@ -12,7 +12,6 @@ const AGE: &str =
 const IS_HEALTHY: &str = "SELECT state = 'healthy' FROM vtq.health('q')";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn key_behind_its_rate_limit_is_named_with_the_limit() {
     let site = Site::new(r#"{"key_rate": {"limit": 1, "interval": "1 h"}}"#).await;
     site.sql(
@@ -35,7 +34,6 @@ async fn key_behind_its_rate_limit_is_named_with_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn group_that_stands_still_names_its_first_message() {
     for (outcome, cause) in [
         ("SELECT vtq.suspend('q', 1, 1, 'approved')", "q/1, which is suspended"),
@@ -82,7 +80,6 @@ async fn keyed_jobs_that_wait_as_intended_are_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn schedule_that_keeps_skipping_names_the_job_with_its_key() {
     let site = Site::new("{}").await;
     site.sql(
@@ -112,7 +109,6 @@ async fn schedule_that_keeps_skipping_names_the_job_with_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queue_is_unhealthy_while_its_outcomes_cannot_be_recorded() {
     let site = Site::new("{}").await;
     site.sql(
@@ -136,7 +132,6 @@ async fn queue_is_unhealthy_while_its_outcomes_cannot_be_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn queue_is_unhealthy_while_postponed_suspects_wait() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.send('q', '1')").await;
@@ -155,7 +150,6 @@ async fn queue_is_unhealthy_while_postponed_suspects_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn kind_without_a_handler_is_a_warning_once_no_deployment_explains_it() {
     let site = Site::new("{}").await;
     site.sql(r#"SELECT vtq.send('q', '1', '{"vtq_kind": "reset"}')"#).await;

@@ -26,7 +26,6 @@ async fn fails_until_repaired(site: &Site, handler: &[&str], error: &str, repair
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn pipe_program_that_cannot_start_is_reported() {
     let site = Site::new(r#"{"max_attempts": 1}"#).await;
     let program = r#"while read -r line; do echo '{"outcome":"done"}'; done"#;
@@ -36,7 +35,6 @@ async fn pipe_program_that_cannot_start_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn missing_exec_program_is_reported() {
     let site = Site::new(r#"{"max_attempts": 99, "backoff": {"kind": "fixed", "base": 2}}"#).await;
     let repair = async { fs::write(site.world.path("fixed"), "").unwrap() };
@@ -45,7 +43,6 @@ async fn missing_exec_program_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn receiver_that_starts_late_is_reported_and_gets_a_job_with_one_attempt() {
     let site = Site::new(r#"{"max_attempts": 1}"#).await;
     let socket = TcpSocket::new_v4().unwrap();
@@ -62,7 +59,6 @@ async fn receiver_that_starts_late_is_reported_and_gets_a_job_with_one_attempt()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn package_whose_process_cannot_be_replaced_is_reported() {
     let site = Site::new("{}").await;
     let package = r#"

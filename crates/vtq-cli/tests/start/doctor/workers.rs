@@ -31,7 +31,6 @@ async fn stop(worker: Worker) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_lost_worker_clears_when_it_is_replaced() {
     let site = Site::new("{}").await;
     drop(running(&site, START).await);
@@ -48,7 +47,6 @@ async fn a_lost_worker_clears_when_it_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_worker_with_a_problem_is_restarted() {
     let site = Site::new("{}").await;
     let mut worker = running(&site, START).await;
@@ -76,7 +74,6 @@ async fn a_worker_with_a_problem_is_restarted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_stuck_handler_is_shown_with_its_job_until_its_worker_is_restarted() {
     let site = Site::new("{}").await;
     let worker = running(&site, START).await;
@@ -95,7 +92,6 @@ async fn a_stuck_handler_is_shown_with_its_job_until_its_worker_is_restarted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn an_overdue_schedule_of_sql_workers_gets_a_vtq_worker() {
     let site = Site::new("{}").await;
     site.sql(&format!("SET vtq.worker = 'python-1'; SELECT vtq.read('q'); {OVERDUE}")).await;
@@ -107,7 +103,6 @@ async fn an_overdue_schedule_of_sql_workers_gets_a_vtq_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn an_overdue_schedule_is_sent_once_the_worker_has_the_grant() {
     for (code, queue, harm) in [
         ("schedule.no_fire_grant", "other", ""),
@@ -131,7 +126,6 @@ async fn an_overdue_schedule_is_sent_once_the_worker_has_the_grant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_schedule_gets_its_queue_back() {
     let site = Site::new("{}").await;
     site.sql("SELECT vtq.schedule_add('hourly', '0 * * * *', 'q', '1'), vtq.drop_queue('q')").await;
@@ -140,7 +134,6 @@ async fn a_schedule_gets_its_queue_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn a_failing_schedule_is_retried_after_its_cause_is_fixed() {
     let site = Site::new("{}").await;
     site.sql(&format!("{OVERDUE}; UPDATE vtq._schedule SET missed = 'once'")).await;
@@ -155,7 +148,6 @@ async fn a_failing_schedule_is_retried_after_its_cause_is_fixed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn broad_grant_is_named_as_the_cause_of_stopped_schedules_and_retention() {
     let site = Site::new("{}").await;
     let (role, url) = site.role().await;

@@ -6,7 +6,6 @@ use super::{DONE, ONE_ATTEMPT, in_one_slot, serving, with_messages};
 use crate::worker::LIMIT;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn max_jobs_is_exact_and_each_process_cleans_up_before_the_next_starts() {
     let world = with_messages(ONE_ATTEMPT, 4).await;
     let handler = format!("echo start >> log; {}; sleep 1.3; echo end >> log", serving("echo job >> log"));
@@ -28,7 +27,6 @@ async fn memory_limit_includes_the_children_of_the_shell() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn exit_with_0_during_a_message_repeats_it_once_in_a_fresh_process() {
     let world = with_messages(ONE_ATTEMPT, 2).await;
     let work = "case $line in *charge*) echo $$ >> charges; printf declined; exit 0;; esac
@@ -45,7 +43,6 @@ async fn exit_with_0_during_a_message_repeats_it_once_in_a_fresh_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn message_that_was_read_ahead_does_not_time_out_while_the_next_process_starts() {
     let world = with_messages(r#"{"max_attempts": 1, "timeout": 1}"#, 2).await;
     let handler = format!("[ -e used ] && sleep 1.5; touch used; read -r line; {DONE}; read -r ahead");

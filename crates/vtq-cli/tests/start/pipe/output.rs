@@ -76,7 +76,6 @@ async fn full_pipes_block_neither_the_start_nor_the_exit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn oversized_line_fails_the_attempt_only_if_it_is_a_reply() {
     let world = World::with_options(ONE_ATTEMPT).await;
     for (beginning, fate) in [(r#"{"msg":"#, "done"), (r#"{"outcome":"done","result":"#, "dead")] {
@@ -89,7 +88,6 @@ async fn oversized_line_fails_the_attempt_only_if_it_is_a_reply() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn output_without_a_reply_times_out_with_a_hint() {
     let world = World::with_options(r#"{"max_attempts": 1, "timeout": 1}"#).await;
     for work in [r#"echo '{"status":"ok"}'"#, "yes \"$line\"", "cat /dev/zero"] {
@@ -104,7 +102,6 @@ async fn output_without_a_reply_times_out_with_a_hint() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn overdue_reply_is_a_warning_and_still_decides_the_outcome() {
     let run = async |work| {
         let world = with_messages(ONE_ATTEMPT, 1).await;
@@ -122,7 +119,6 @@ async fn overdue_reply_is_a_warning_and_still_decides_the_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn reply_at_the_end_of_the_last_line_counts_unless_it_may_be_the_payload() {
     let world = World::with_options(ONE_ATTEMPT).await;
     let plain = world.send("1").await;
@@ -150,7 +146,6 @@ async fn log_lines_are_forwarded_when_the_user_asks_for_output() {
 const LOG_DONE: &str = r#"echo '{"level":"INFO","outcome":"done"}'"#;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn log_entry_with_an_outcome_is_not_taken_for_the_reply() {
     let reply = r#"echo "{\"outcome\":\"permanent\",\"error\":\"$(wc -l < runs)\"}""#;
     let run = async |work: String| {
@@ -167,7 +162,6 @@ async fn log_entry_with_an_outcome_is_not_taken_for_the_reply() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn handler_that_replies_through_its_logger_is_restarted_only_once() {
     let run = async |handler: String| {
         let world = with_messages(r#"{"max_attempts": 1, "timeout": 2}"#, 5).await;
@@ -197,7 +191,6 @@ async fn request_has_no_character_at_which_a_reader_could_end_the_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn errors_suggest_an_unflushed_reply_and_a_line_limit() {
     let world = World::with_options(r#"{"max_attempts": 1, "timeout": 1}"#).await;
     for (length, handler, column, hint) in [

@@ -14,7 +14,6 @@ use crate::worker::{LIMIT, World, wait_for_end};
 const SHORT_TIMEOUT: &str = r#"{"max_attempts": 1, "timeout": 1}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn slow_start_does_not_count_toward_the_timeout() {
     let world = with_messages(SHORT_TIMEOUT, 1).await;
 
@@ -40,7 +39,6 @@ async fn failed_start_releases_a_message_of_any_size_with_the_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn failed_start_is_noticed_although_a_background_process_keeps_the_output_open() {
     let world = with_messages(SHORT_TIMEOUT, 1).await;
 
@@ -51,7 +49,6 @@ async fn failed_start_is_noticed_although_a_background_process_keeps_the_output_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn once_exits_with_2_after_six_failed_starts() {
     let world = with_messages(ONE_ATTEMPT, 3).await;
 
@@ -65,7 +62,6 @@ async fn once_exits_with_2_after_six_failed_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn program_that_can_run_only_once_handles_every_message() {
     let world = with_messages(ONE_ATTEMPT, 2).await;
     let work = serving("until [ -e go ]; do sleep 0.05; done");
@@ -88,7 +84,6 @@ async fn partly_read_message_uses_an_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn old_process_that_crashes_or_hangs_between_messages_fails_none() {
     let run = async |ending| {
         let world = with_messages(SHORT_TIMEOUT, 2).await;
@@ -101,7 +96,6 @@ async fn old_process_that_crashes_or_hangs_between_messages_fails_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
 async fn shutdown_releases_an_unread_message_unless_the_process_still_reads_it() {
     let run = async |trap| {
         let world = with_messages(ONE_ATTEMPT, 1).await;
