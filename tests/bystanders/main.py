@@ -100,7 +100,7 @@ def parse_arguments() -> argparse.Namespace:
     if not arguments.cases:
         parser.error("no fault and worker match: --help lists them")
     if "rust" in arguments.worker and not arguments.rust_worker.exists():
-        parser.error(f"{arguments.rust_worker} is missing: run `cargo build --example bystander`")
+        parser.error(f"{arguments.rust_worker} is missing: run `cargo build --features all-tests --examples`")
     return arguments
 
 

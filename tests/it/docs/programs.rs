@@ -455,6 +455,8 @@ impl Job for Charge {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    // Without a subscriber, the worker logs nothing.
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let vtq = Vtq::connect(&std::env::var("DATABASE_URL")?).await?;
     vtq.migrate().await?;
     vtq.create::<Charge>().await?;

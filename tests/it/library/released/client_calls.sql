@@ -100,4 +100,5 @@ SELECT queue_name, total_ct, last_minute_ct FROM vtq._dead_letter_counts();
 SELECT ready_ct, due_in, is_blocked, is_announced, is_written FROM vtq._check_queues(NULL::text[], NULL::text, NULL::text[]);
 SELECT sent_to, target FROM vtq._undo_target(NULL::text, NULL::bigint);
 SELECT tick_at, msg_id FROM vtq._fire(NULL::text, NULL::bigint, NULL::timestamp with time zone, NULL::timestamp with time zone[], NULL::timestamp with time zone, NULL::bigint);
+SELECT vtq._current_name(NULL::text);
 SELECT vtq._replace_migration_record();
