@@ -39,7 +39,7 @@ async fn missing_exec_program_is_reported() {
     let site = Site::new(r#"{"max_attempts": 99, "backoff": {"kind": "fixed", "base": 2}}"#).await;
     let repair = async { fs::write(site.world.path("fixed"), "").unwrap() };
 
-    fails_until_repaired(&site, &["--exec", "[ -e fixed ] || ./missing"], "exit 127", repair).await;
+    fails_until_repaired(&site, &["--exec", "[ -e fixed ] || no-such-app"], "not found", repair).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
