@@ -40,16 +40,18 @@ class PeersTest < ApplicationTest
     append("app/jobs/sync_job.rb", <<~RUBY)
       class SyncJob < ApplicationJob
         include GoodJob::ActiveJobExtensions::Concurrency
-        good_job_control_concurrency_with perform_limit: 2, key: -> { arguments.first }
+        good_job_control_concurrency_with perform_limit: 2, total_limit: 5, key: -> { arguments.first }
       end
     RUBY
 
-    line = switch[/SyncJob: GoodJob's perform_limit: 2 has no effect. Write instead: (.*)/, 1]
-    append("app/jobs/sync_job.rb", "SyncJob.#{line}\n")
-    runner("4.times { SyncJob.perform_later(7) }")
+    output = switch
+    assert_includes output, "total_limit: 5 has no effect, and vtq has no equivalent"
+    line = output[/SyncJob: GoodJob's perform_limit: 2 has no effect. Write instead: (.*)/, 1]
+    append("app/jobs/sync_job.rb", "SyncJob.#{line.sub('YOUR_KEY', 'arguments.first')}\n")
+    runner("4.times { |number| SyncJob.perform_later(7, number) }")
 
     assert_equal [["2"]], query("development", "SELECT count(*) FROM vtq.read('default', '1 min', 10)")
-    refute_includes read("log/development.log"), "has no effect"
+    refute_includes read("log/development.log"), "perform_limit"
   end
 
   def test_an_iteration_resumes_after_a_deployment

@@ -8,7 +8,7 @@ class Vtq::CommandJob < ActiveJob::Base # rubocop:disable Style/ClassAndModuleCh
   # @param key [String]
   def perform(key)
     path = Vtq::Recurring.path
-    command = Vtq::Recurring.entries.find { |entry| entry.key == key }&.command if path&.exist?
+    command = Vtq::Recurring.document.entries.find { |entry| entry.key == key }&.command if path&.exist?
     raise Vtq::Error, "the recurring jobs of this worker have no command named #{key.inspect}" unless command
 
     eval(command, binding, "#{path} (#{key})") # rubocop:disable Security/Eval

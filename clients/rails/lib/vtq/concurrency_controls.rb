@@ -31,9 +31,8 @@ module Vtq
       end
     end
 
-    # A class can have a `concurrency_key` for a lock of its own, without a call of `limits_concurrency`.
     def concurrency_limited?
-      concurrency_on_conflict.present? && concurrency_key.present?
+      concurrency_key.present?
     end
 
     # @return [String, nil]

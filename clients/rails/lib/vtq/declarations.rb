@@ -3,22 +3,6 @@
 module Vtq
   # Finds what a job class declares for Sidekiq, GoodJob or Solid Queue, and vtq does not honour.
   class Declarations
-    KEY = '->(*arguments) { "#{self.class}/#{arguments.to_param}" }' # rubocop:disable Lint/InterpolationCheck
-    # For each option of Sidekiq or GoodJob: the option of vtq that replaces it, and what to write.
-    REPLACEMENTS = {
-      %w[lock unique unique_for total_limit] => [:unique_key, "vtq_options unique_key: #{KEY}"],
-      %w[enqueue_limit] => [:unique_key, "vtq_options unique_until: :started, unique_key: #{KEY}"],
-      %w[enqueue_throttle] => [:unique_for, "vtq_options unique_for: 1.minute, unique_key: #{KEY}"],
-      %w[perform_limit] => [:exclusive_key, "limits_concurrency to: %<value>s, key: #{KEY}"],
-      %w[perform_throttle] => [nil, "vtq_options exclusive_key: #{KEY}, and set the queue's option key_rate"],
-      %w[retry] => [:max_attempts, "vtq_options max_attempts: %<attempts>s"],
-      %w[retry_for] => [:max_attempts, "vtq_options max_attempts: 20"],
-      %w[queue] => [nil, "queue_as %<value>s"],
-      %w[retry_queue] => [nil, "retry_on StandardError, queue: %<value>s"],
-      %w[dead] => [nil, "retry_on(StandardError) { |_job, error| Rails.error.report(error) }"],
-      %w[sidekiq_retry_in] => [:backoff, "vtq_options backoff: { base: 10.seconds }"],
-      %w[sidekiq_retries_exhausted] => [nil, "retry_on(StandardError) { |job, error| ... }"]
-    }.flat_map { |names, replacement| names.product([replacement]) }.to_h.freeze
     GOOD_JOB_LIMITS = %i[total_limit enqueue_limit perform_limit enqueue_throttle perform_throttle].freeze
 
     @checked = Concurrent::Set.new
@@ -69,7 +53,7 @@ module Vtq
       # vtq always stores the backtrace.
       options = @class.try(:sidekiq_options_hash).to_h.stringify_keys.except("backtrace")
       changed = options.to_a - [["retry", true], %w[queue default]]
-      changed.map { |name, value| advise("sidekiq_options #{name}: #{show(value)}", name, value) }
+      changed.map { |name, value| advise("sidekiq_options #{name}: #{Replacement.show(value)}", name, value) }
     end
 
     def sidekiq_blocks
@@ -82,21 +66,20 @@ module Vtq
       rules = Array(@class.try(:good_job_concurrency_rules)).map { |rule| GOOD_JOB_LIMITS.index_with { rule.try(_1) } }
       [@class.try(:good_job_concurrency_config).to_h, *rules].flat_map do |rule|
         limits = rule.slice(*GOOD_JOB_LIMITS).compact
-        limits.map { |name, value| advise("GoodJob's #{name}: #{show(value)}", name.to_s, value) }
+        limits.map do |name, value|
+          # A class has one limits_concurrency. Beside perform_limit, total_limit only restricts enqueueing.
+          meaning = name == :total_limit && limits.key?(:perform_limit) ? "enqueue_limit" : name.to_s
+          advise("GoodJob's #{name}: #{Replacement.show(value)}", meaning, value)
+        end
       end
     end
 
     def advise(declaration, name, value)
-      option, line = REPLACEMENTS[name]
+      option, line = Replacement.of(name, value)
       return "#{declaration} has no effect, and vtq has no equivalent. Remove it." unless line
-      return if @class.vtq_settings.key?(option) || (option == :exclusive_key && Limit.declared?(@class))
+      return if @class.vtq_settings.key?(option) || (line.start_with?("limits_concurrency") && Limit.declared?(@class))
 
-      line = format(line, value: show(value), attempts: value.is_a?(Integer) ? value + 1 : 1)
       "#{declaration} has no effect. Write instead: #{line}"
-    end
-
-    def show(value)
-      value.is_a?(Proc) ? "..." : value.inspect
     end
 
     def overridden_limit

@@ -11,16 +11,23 @@ module Vtq
       # @param job [ActiveJob::Base]
       # @return [Limit, nil]
       def of(job)
+        return if lacks_declaration?(job.class)
+
         job.send(:deserialize_arguments_if_needed) if declared?(job.class)
         new(job) if job.try(:concurrency_limited?)
       end
 
       # @param job_class [Class]
       def declared?(job_class)
-        # Solid Queue had no `on_conflict` before 1.2.
-        return false if job_class.respond_to?(:concurrency_on_conflict) && !job_class.concurrency_on_conflict
+        !lacks_declaration?(job_class) && job_class.try(:concurrency_key).present?
+      end
 
-        job_class.try(:concurrency_key).present?
+      private
+
+      # Without Solid Queue, a class can use these names for a lock of its own. Only `limits_concurrency` then sets
+      # this attribute, which early versions of Solid Queue lack.
+      def lacks_declaration?(job_class)
+        job_class.respond_to?(:concurrency_on_conflict) && job_class.concurrency_on_conflict.nil?
       end
     end
 

@@ -19,6 +19,8 @@ module Vtq
       WHERE s.option = 'priorities' AND s.source <> 'queue'
     SQL
 
+    @rounded = Concurrent::Set.new
+
     class << self
       # Active Job accepts any name. One that vtq does not accept gets a checksum, which keeps `a.b` apart from `a_b`.
       # @param name [String]
@@ -57,6 +59,14 @@ module Vtq
         levels(connection, queue)
       rescue ActiveRecord::StatementInvalid => e
         e.cause.is_a?(PG::InsufficientPrivilege) ? levels(connection, queue) : raise
+      end
+
+      # Warns once for each queue, because jobs whose priorities share a level lose their order.
+      def log_rounding(priority, queue, level)
+        return if priority == level || !@rounded.add?(queue)
+
+        ActiveJob::Base.logger&.warn("vtq: the queue #{queue} rounds priority #{priority} to #{level}. To keep " \
+                                     "your priorities, list up to 16 in: vtq queue set #{queue} --priorities=...")
       end
 
       # @return [Integer] the level that is closest to the priority

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "concurrent"
+require "did_you_mean/levenshtein"
 require "digest"
 require "json"
 require "rails"
@@ -22,7 +23,9 @@ require "vtq/payload"
 require "vtq/queues"
 require "vtq/recurring"
 require "vtq/recurring/cron"
+require "vtq/recurring/document"
 require "vtq/recurring/entry"
+require "vtq/replacement"
 require "vtq/retry"
 require "vtq/saved_state"
 require "vtq/schema"

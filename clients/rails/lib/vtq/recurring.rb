@@ -32,15 +32,9 @@ module Vtq
         Rails.root.join(setting == true ? USUAL_PATH : setting) if setting
       end
 
-      # @param file [Pathname]
-      # @param environment [String]
-      # @return [Array<Entry>] those of the environment's section, or else those at the top level
-      def entries(file = path, environment = Rails.env)
-        document = mapping(file, ActiveSupport::ConfigurationFile.parse(file)).deep_symbolize_keys
-        # Any section counts, so that a developer sees the error before a deployment does.
-        load_fugit(file) if document.values.any?(&:present?)
-        section = mapping(file, document[environment.to_sym] || document)
-        section.filter_map { |key, options| Entry.new(key.to_s, options) if Entry.entry?(options) }
+      # @return [Document]
+      def document
+        Document.new(path, Rails.env)
       end
 
       # Adds, updates and removes the schedules in one transaction.
@@ -49,8 +43,7 @@ module Vtq
         return unless path
         return warn("vtq: #{path} does not exist, so no schedule was changed") unless path.exist?
 
-        declared = entries
-        declared.each { |entry| about(entry) { entry.warnings.each { |text| warn "vtq: #{label(entry)}: #{text}" } } }
+        declared = checked_entries(document)
         changes = Database.with_connection { |connection| store(connection, declared.select(&:scheduled?)) }
         changes.each { |change| ActiveRecord::Migration.write("vtq: #{change}") }
       end
@@ -65,16 +58,11 @@ module Vtq
 
       private
 
-      def load_fugit(file)
-        require "fugit"
-      rescue LoadError
-        raise Error, "#{file} needs the gem fugit to parse its schedules: run bundle add fugit"
-      end
-
-      def mapping(file, value)
-        return value if value.is_a?(Hash)
-
-        raise Error, "#{file} has #{value.inspect.truncate(60)}, but must map names to entries"
+      def checked_entries(document)
+        document.warnings.each { |text| warn "vtq: #{text}" }
+        document.entries.each do |entry|
+          about(entry) { entry.warnings.each { |text| warn "vtq: #{label(entry)}: #{text}" } }
+        end
       end
 
       def store(connection, entries)

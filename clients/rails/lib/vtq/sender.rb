@@ -76,7 +76,7 @@ module Vtq
 
     def level(priority, queue)
       @levels[queue] = Queues.add_levels(@connection, queue) if @levels[queue] == [0] && !priority.zero?
-      Queues.round(priority, queue, @levels[queue])
+      Queues.round(priority, queue, @levels[queue]).tap { |level| Queues.log_rounding(priority, queue, level) }
     end
 
     def record(job, id, outcome)

@@ -75,6 +75,15 @@ class EnqueueTest < Scenario
     assert_equal [0, 3], column("SELECT priority FROM vtq.#{queue} ORDER BY msg_id")
   end
 
+  def test_rounded_priorities_give_one_warning
+    log = StringIO.new
+    ActiveJob::Base.with(logger: Logger.new(log)) do
+      [3, 200, 1000].each { |priority| NoteJob.set(priority:).perform_later }
+    end
+
+    assert_equal ["rounds priority 200 to 100"], log.string.scan(/rounds priority \d+ to \d+/)
+  end
+
   def test_unsupported_jobs_raise_and_enqueue_nothing
     create_queue(priorities: [0])
     rejected = {

@@ -77,10 +77,25 @@ class RecurringTest < Scenario
     end
   end
 
+  def test_a_misplaced_entry_removes_nothing
+    declare(entries("a"))
+    {
+      "development:\n  a:\n  class: NoteJob\n  schedule: every day" => /indentation/,
+      "class: NoteJob\nschedule: every day" => /indentation/,
+      "- a" => /must map names/,
+      "developmnet:\n  #{entries('a')}" => /section developmnet/
+    }.each { |text, message| assert_match message, assert_raises(Vtq::Error) { declare(text) }.message }
+
+    assert_empty declare("shared: &shared\n  #{entries('a')}development:\n  <<: *shared")
+    assert_equal %w[rails/shop/a], schedules
+  end
+
   def test_surprising_entries_give_warnings
+    assert_match(/b in .* outside the section/, declare("development:\n  #{entries('a', 'b')}"))
+    assert_match(/syntax error/, declare("a: {command: puts(1, schedule: every day}"))
     assert_empty declare("a: {class: NoteJob, schedule: every 15 minutes, description: Fine}")
     assert_match(/does not keep that interval/, declare("a: {class: NoteJob, schedule: every 90 minutes}"))
-    assert_match(/has no schedule/, declare("a: {class: NoteJob, cron: every day}"))
+    assert_match(/cron has no effect.*has no schedule/m, declare("a: {class: NoteJob, cron: every day}"))
     assert_match(/arg has no effect/, declare("a: {class: NoteJob, arg: 1, schedule: every day}"))
     assert_match(/not apply unique_for/, declare("a: {class: 'NoteJob::UniqueDemoted', schedule: every day}"))
   end

@@ -49,11 +49,11 @@ module Vtq
       # @return [Array<String>]
       # @raise [Error] if the entry is invalid
       def warnings
-        return ["it never runs, because it has no schedule"] unless scheduled?
-
         unknown = (@options.keys - KEYS).map { |name| "#{name} has no effect: the keys are #{KEYS.join(', ')}" }
+        return [*unknown, "it never runs, because it has no schedule"] unless scheduled?
+
         declarations = Declarations.new(job.class, job.queue_name).warnings
-        [*unknown, cron.warning, lost_options, lost_callbacks, obsolete_command, *declarations].compact
+        [*unknown, cron.warning, lost_options, lost_callbacks, command_warning, *declarations].compact
       end
 
       private
@@ -105,8 +105,13 @@ module Vtq
         "Write instead: command: \"#{job.class}.perform_later#{'(...)' if arguments.any?}\""
       end
 
-      def obsolete_command
-        "it needs the gem solid_queue. Remove the entry with that gem." if command&.include?("SolidQueue::")
+      def command_warning
+        return unless command
+
+        require "ripper"
+        return "its command has a syntax error" unless Ripper.sexp(command)
+
+        "it needs the gem solid_queue. Remove the entry with that gem." if command.include?("SolidQueue::")
       end
     end
   end

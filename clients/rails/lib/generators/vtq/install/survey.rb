@@ -3,7 +3,7 @@
 module Vtq
   # Searches a whole application for what vtq does not honour.
   class Survey
-    WORKER = "Pass queues and threads to the worker: bin/jobs --queues 'critical: 2; default, mailers: 3'"
+    WORKER = "bin/jobs reads all queues. To choose queues and threads, add --queues 'QUEUE, QUEUE: THREADS; ...'"
     SCHEDULES = "Move the schedules to config/recurring.yml."
     FILES = {
       "config/{queue,solid_queue,sidekiq}.yml" => WORKER,
@@ -60,7 +60,8 @@ module Vtq
       return [] unless file.exist?
 
       environments = @root.glob("config/environments/*.rb").map { |path| path.basename(".rb").to_s }
-      environments.flat_map { |name| Recurring.entries(file, name) }.flat_map { |entry| check(entry) }.uniq
+      documents = environments.map { |name| Recurring::Document.new(file, name) }
+      documents.flat_map(&:entries).flat_map { |entry| check(entry) }.uniq
     rescue StandardError => e
       ["#{Recurring::USUAL_PATH} was not checked: #{e.message}"]
     end

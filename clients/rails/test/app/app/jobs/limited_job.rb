@@ -34,5 +34,7 @@ class LimitedJob < NoteJob
 
   class OwnLock < NoteJob
     class_attribute :concurrency_key, default: "mine"
+
+    def concurrency_limited? = true
   end
 end
