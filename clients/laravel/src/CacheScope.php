@@ -11,40 +11,51 @@ use Illuminate\Contracts\Cache\Store;
 use Illuminate\Database\Connection;
 use Illuminate\Redis\Connections\PhpRedisConnection;
 use Illuminate\Support\Arr;
+use Illuminate\Support\ConfigurationUrlParser;
 use Illuminate\Support\Str;
 
 /**
  * Tells tenants apart as their cache does. Their locks have the same names, but their jobs share a queue.
+ * Only a change after startup marks a tenant, so that keys survive a deployment with another cache.
  *
  * @internal
  */
 final class CacheScope
 {
-    /** @var list<mixed> the prefixes before a tenant was selected */
+    /** @var array<string, mixed> the configuration before a tenant was selected */
     private static array $configured = [];
 
     public static function rememberConfiguration(): void
     {
-        self::$configured = Arr::flatten([
-            config('cache.prefix'),
-            data_get(config('cache.stores'), '*.prefix'),
-            data_get(config('database.redis'), '*.prefix'),
-            data_get(config('database.redis'), '*.options.prefix'),
-        ]);
+        self::$configured = ['cache' => config('cache'), 'database' => config('database')];
     }
 
-    /** Returns text that differs between two stores whose locks are independent. */
+    /** Returns text that differs between tenants whose locks are independent, and is empty without a tenant. */
     public static function of(Store $store): string
     {
-        $place = self::place($store);
+        $place = self::changedPlace($store);
+        $name = config('cache.default');
+        if ([$name] !== self::atStartup('cache.default') && $store === app('cache')->getStore()) {
+            $place[] = $name;
+        }
 
-        return ($place === [] ? '' : hash('xxh3', serialize($place)) . ':') . implode(self::prefixes($store));
+        return ($place === [] ? '' : hash('xxh3', serialize($place)) . ':') . self::ofTenant($store);
     }
 
     /** Returns the prefixes that were selected after the application started. */
     public static function ofTenant(Store $store): string
     {
-        return implode(array_diff(self::prefixes($store), self::$configured));
+        return implode(array_diff(
+            self::prefixes($store),
+            self::atStartup('cache.prefix', 'cache.stores.*.prefix'),
+            self::atStartup('database.redis.*.prefix', 'database.redis.*.options.prefix'),
+        ));
+    }
+
+    /** @return list<mixed> */
+    private static function atStartup(string ...$patterns): array
+    {
+        return Arr::flatten(array_map(fn (string $pattern) => data_get(self::$configured, $pattern), $patterns));
     }
 
     /** @return list<string> */
@@ -64,20 +75,39 @@ final class CacheScope
     }
 
     /** @return list<mixed> */
-    private static function place(Store $store): array
+    private static function changedPlace(Store $store): array
     {
         if ($store instanceof RedisStore) {
-            return [(int) config("database.redis.{$store->lockConnection()->getName()}.database")];
+            $setting = "database.redis.{$store->lockConnection()->getName()}.database";
+            $number = (int) config($setting);
+
+            return $number === (int) Arr::get(self::$configured, $setting) ? [] : [$number];
         }
         if ($store instanceof DatabaseStore) {
             $connection = $store->getConnection();
 
-            return $connection instanceof Connection
-                ? [$connection->getDatabaseName(), $connection->getConfig('search_path'), $connection->getTablePrefix()]
-                : [];
+            return $connection instanceof Connection ? self::changedTables($connection) : [];
+        }
+        if ($store instanceof FileStore && ! in_array($store->getDirectory(), self::atStartup('cache.stores.*.path'))) {
+            // The application's own directory can change with each deployment.
+            return [Str::after($store->getDirectory(), base_path())];
         }
 
-        // The application's own directory can change with each deployment.
-        return $store instanceof FileStore ? [Str::after($store->getDirectory(), base_path())] : [];
+        return [];
+    }
+
+    /** @return list<mixed> */
+    private static function changedTables(Connection $connection): array
+    {
+        $place = [$connection->getDatabaseName(), $connection->getConfig('search_path'), $connection->getTablePrefix()];
+        foreach (self::atStartup('database.default', 'cache.stores.*.connection') as $name) {
+            $settings = Arr::get(self::$configured, "database.connections.$name", []);
+            $config = (new ConfigurationUrlParser())->parseConfiguration($settings);
+            if ($place === [$config['database'] ?? null, $config['search_path'] ?? null, $config['prefix'] ?? '']) {
+                return [];
+            }
+        }
+
+        return $place;
     }
 }

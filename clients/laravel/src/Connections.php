@@ -10,8 +10,7 @@ use Illuminate\Support\Facades\Log;
 use PDOException;
 
 /**
- * Finds the database of a queue that has no setting `connection`. Laravel's default connection is not reliable, because
- * tenancy packages and the option --database replace it.
+ * Compares connections with the main one. Tenancy packages and the option --database replace Laravel's default.
  *
  * @internal
  */
@@ -23,19 +22,12 @@ final class Connections
     /** The default connection when the application had booted. */
     public ?string $mainName = null;
 
+    /** For a queue without the setting `connection`. A tenant may have its own workers, so its jobs must not move. */
     public function forQueue(): Connection
     {
         $current = DB::connection();
         $main = $this->mainUnless($current);
-        if ($main === null) {
-            return $current;
-        }
-        if (! Database::isInstalledIn($current)) {
-            return $main;
-        }
-
-        // This database may have its own workers, so its jobs must not move.
-        if ($current->getDatabaseName() !== $main->getDatabaseName()) {
+        if ($main !== null && $current->getDatabaseName() !== $main->getDatabaseName()) {
             Log::warning(
                 'vtq uses the queues of a database other than the main one, which need their own workers. '
                     . 'Select the database with the key "connection" in config/queue.php.',
@@ -47,7 +39,7 @@ final class Connections
     }
 
     /** This includes a connection with another role, such as the owner's. */
-    public function reachesMainDatabase(Connection $connection): bool
+    private function reachesMainDatabase(Connection $connection): bool
     {
         $main = $this->mainUnless($connection);
 

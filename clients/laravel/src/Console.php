@@ -22,11 +22,6 @@ final class Console
         return $this->command !== null && $this->command->input->hasParameterOption($name);
     }
 
-    public function isWorker(): bool
-    {
-        return $this->command?->command === 'queue:work';
-    }
-
     public function retriesOneJob(): bool
     {
         $ids = $this->command?->command === 'queue:retry' ? (array) $this->command->input->getArgument('id') : [];

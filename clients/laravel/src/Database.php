@@ -158,8 +158,7 @@ final class Database
     /** Adds the remedy, and keeps the class and the SQLSTATE. */
     private function notInstalled(QueryException $error): QueryException
     {
-        $remedy = 'The schema vtq does not exist. Set QUEUE_CONNECTION=vtq, or add a connection with the driver "vtq" '
-            . 'to config/queue.php. Then run "php artisan migrate".';
+        $remedy = 'The schema vtq does not exist. Run "php artisan migrate".';
         (new ReflectionProperty($error, 'message'))->setValue($error, "$remedy {$error->getMessage()}");
 
         return $error;

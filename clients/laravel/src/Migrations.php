@@ -49,7 +49,8 @@ final class Migrations
         $this->hasLoadedDump = false;
         foreach (Settings::withDatabase() as $config) {
             $connection = $migrator->resolveConnection($config['connection'] ?? null);
-            if ($this->needsSchema($connection, $config['connection'] ?? null)) {
+            // Tests often migrate SQLite, and use the driver "sync".
+            if ($connection->getDriverName() === 'pgsql') {
                 $database = new Database($connection);
                 $this->runScript($database);
                 $database->ensureQueue(QueueName::inVtq((new Settings($config))->queue));
@@ -94,16 +95,6 @@ final class Migrations
         (new SchemaDump($event->connection))
             ->withMigrationTable($this->console->hasOption('--without-migration-data') ? null : $table)
             ->dump($event->connection, $event->path);
-    }
-
-    /** Tests often migrate SQLite, and use the driver "sync". */
-    private function needsSchema(Connection $connection, mixed $configuredName): bool
-    {
-        return $connection->getDriverName() === 'pgsql' && (
-            $configuredName
-            || $this->connections->reachesMainDatabase($connection)
-            || Database::isInstalledIn($connection)
-        );
     }
 
     private function runScript(Database $database): void

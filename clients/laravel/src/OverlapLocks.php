@@ -7,6 +7,7 @@ namespace Vtq\Laravel;
 use Illuminate\Cache\Repository;
 use Illuminate\Contracts\Cache\Lock;
 use Illuminate\Queue\Middleware\WithoutOverlapping;
+use Illuminate\Support\Facades\Log;
 use WeakMap;
 
 /**
@@ -32,8 +33,23 @@ final class OverlapLocks
     public static function release(): void
     {
         foreach (self::$locks ?? [] as $lock => $_) {
+            if (self::hasRunningChild()) {
+                Log::warning('vtq kept the WithoutOverlapping lock of a timed-out job, because a child process runs.');
+                break;
+            }
+
             rescue($lock->release(...));
         }
         self::$locks = null;
+    }
+
+    /** Laravel kills only the worker, so a program that the job has started continues. */
+    private static function hasRunningChild(): bool
+    {
+        do {
+            $endedChild = function_exists('pcntl_waitpid') ? pcntl_waitpid(-1, $status, WNOHANG) : -1;
+        } while ($endedChild > 0);
+
+        return $endedChild === 0;
     }
 }

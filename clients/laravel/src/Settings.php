@@ -36,14 +36,9 @@ final class Settings
             );
         }
 
-        $retryAfter = ($config['retry_after'] ?? null) ?: 0;
-        if (! is_numeric($retryAfter)) {
-            throw new InvalidArgumentException(
-                'retry_after is ' . Database::json($retryAfter) . ', but must be a number of seconds.',
-            );
-        }
-
-        $this->shortestLease = (int) $retryAfter;
+        // Release 0.4.0 accepted any value.
+        $retryAfter = $config['retry_after'] ?? null;
+        $this->shortestLease = is_numeric($retryAfter) ? (int) $retryAfter : 0;
         $this->leaseMargin = $seconds;
         $this->queue = (string) ($config['queue'] ?? 'default');
     }

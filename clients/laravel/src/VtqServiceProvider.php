@@ -21,30 +21,18 @@ use Illuminate\Queue\Events\WorkerStarting;
 use Illuminate\Queue\Events\WorkerStopping;
 use Illuminate\Queue\Failed\FailedJobProviderInterface;
 use Illuminate\Queue\QueueManager;
-use Illuminate\Support\Arr;
 use Illuminate\Support\Facades\Config;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\ServiceProvider;
 
 /**
  * Registers the queue driver "vtq", and a connection of that name unless the application has configured one. The hooks
- * into locks, migrations and failed jobs are added only if the application uses the driver.
+ * into locks, migrations and failed jobs are always added, because any code may call onConnection('vtq').
  */
 final class VtqServiceProvider extends ServiceProvider implements ConnectorInterface
 {
-    /** The mark is part of the configuration, so that `config:cache` keeps it. */
-    private const IMPLICIT_CONNECTION = ['driver' => 'vtq', 'queue' => 'default', 'is_implicit' => true];
-
-    /** These commands must also cover an application that only calls onConnection('vtq'). */
-    private const COMMANDS_FOR_STORED_DATA = [
-        'migrate', 'migrate:fresh', 'migrate:refresh', 'schema:dump',
-        'queue:failed', 'queue:flush', 'queue:forget', 'queue:prune-failed', 'queue:retry', 'queue:retry-batch',
-    ];
-
     /** @var list<Consumer> */
     private array $consumers = [];
-
-    private bool $isActive = false;
 
     private Connections $connections;
 
@@ -53,13 +41,16 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
     public function register(): void
     {
         if (Settings::all() === [] && config('queue.connections.vtq') === null) {
-            config(['queue.connections.vtq' => self::IMPLICIT_CONNECTION]);
+            config(['queue.connections.vtq' => ['driver' => 'vtq', 'queue' => 'default']]);
         }
 
         $this->connections = new Connections();
         $this->console = new Console();
         $this->app->instance(Console::class, $this->console);
         $this->callAfterResolving('queue', fn (QueueManager $manager) => $manager->addConnector('vtq', fn () => $this));
+        $this->app->extend('queue.failer', fn (FailedJobProviderInterface $others) => new FailedJobs($others));
+        // Another provider may select a tenant when it boots.
+        CacheScope::rememberConfiguration();
     }
 
     public function boot(Dispatcher $events): void
@@ -70,11 +61,12 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
             Consumer::$workerTimeout = (int) $event->workerOptions->timeout;
         });
 
-        $this->activateIfConfigured();
+        $this->listenToMigrations($events);
+        $this->listenToWorker($events);
+        LockMacros::register();
+        $events->listen(UniqueJobSkipped::class, [OrphanWarning::class, 'handle']);
         $this->app->booted(function (): void {
             $this->connections->mainName = Config::get('database.default');
-            // The application's own providers may have changed the configuration.
-            $this->activateIfConfigured();
         });
     }
 
@@ -84,13 +76,6 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
         $name = $config['connection'] ?? null;
         $driver = new VtqQueue(new Database($name ? DB::connection($name) : $this->connections->forQueue()), $config);
         $this->consumers[] = $driver->consumer;
-        if (! $this->isActive && $config === self::IMPLICIT_CONNECTION && $this->console->isWorker()) {
-            $this->console->warn(
-                "Add 'vtq' => ['driver' => 'vtq'] to the connections in config/queue.php. Until then, a unique job "
-                    . 'that is cancelled in vtq keeps its lock, and only Artisan commands list all failed jobs.',
-            );
-        }
-        $this->activate();
 
         return $driver;
     }
@@ -102,41 +87,6 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
         if ($event->command === 'queue:work' && ! class_exists(WorkerStarting::class)) {
             Consumer::$workerTimeout = (int) $event->input->getOption('timeout');
         }
-        if ($this->isActive || ! in_array($event->command, self::COMMANDS_FOR_STORED_DATA, true)) {
-            return;
-        }
-
-        $name = $event->input->getParameterOption('--database', null);
-        if (rescue(fn () => Database::isInstalledIn(DB::connection($name)), report: false)) {
-            $this->activate();
-        }
-    }
-
-    private function activateIfConfigured(): void
-    {
-        // The driver "failover" lists other connections.
-        $selected = Arr::flatten([config('queue.default'), data_get(config('queue.connections'), '*.connections')]);
-        foreach (Settings::all() as $name => $config) {
-            if ($config !== self::IMPLICIT_CONNECTION || in_array($name, $selected, true)) {
-                $this->activate();
-            }
-        }
-    }
-
-    private function activate(): void
-    {
-        if ($this->isActive) {
-            return;
-        }
-
-        $this->isActive = true;
-        $events = $this->app->make(Dispatcher::class);
-        $this->app->extend('queue.failer', fn (FailedJobProviderInterface $others) => new FailedJobs($others));
-        $this->listenToMigrations($events);
-        $this->listenToWorker($events);
-        CacheScope::rememberConfiguration();
-        LockMacros::register();
-        $events->listen(UniqueJobSkipped::class, [OrphanWarning::class, 'handle']);
     }
 
     private function listenToMigrations(Dispatcher $events): void

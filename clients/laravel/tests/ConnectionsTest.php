@@ -34,8 +34,9 @@ final class ConnectionsTest extends Installation
         $this->assertSame('0', $this->sql("SELECT vtq.count('default')"));
     }
 
-    public function testATenantsJobsGoToTheMainDatabase(): void
+    public function testATenantsJobsGoToTheConfiguredDatabase(): void
     {
+        $this->configureConnections('queue', ['vtq' => ['driver' => 'vtq', 'connection' => 'pgsql']]);
         $tenant = $this->addTenant();
         $this->shell('php artisan migrate && php artisan send && php artisan migrate:fresh --database=other');
 
@@ -57,10 +58,10 @@ final class ConnectionsTest extends Installation
         $this->assertSame('1', $this->sql("SELECT vtq.count('default')"));
     }
 
-    public function testATenantKeepsAnInstalledQueueWithAWarning(): void
+    public function testANewTenantGetsItsOwnQueueWithAWarning(): void
     {
         $tenant = $this->addTenant();
-        $this->shell("DB_DATABASE=$tenant php artisan migrate");
+        $this->shell('php artisan migrate && php artisan migrate --database=other');
         $this->assertStringContainsString('own workers', $this->shell('LOG_CHANNEL=stderr php artisan send 2>&1'));
 
         $this->database = $tenant;

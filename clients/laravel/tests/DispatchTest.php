@@ -128,8 +128,6 @@ final class DispatchTest extends Scenario
         $long = new Probe('a', timeout: 86400);
         config(['queue.connections.bad' => ['driver' => 'vtq', 'lease_margin' => '1m']]);
         $this->assertThrows('lease_margin is "1m"', fn () => Queue::connection('bad'));
-        config(['queue.connections.bad' => ['driver' => 'vtq', 'retry_after' => 'long']]);
-        $this->assertThrows('retry_after is "long"', fn () => Queue::connection('bad'));
         config(['queue.connections.bad' => ['driver' => 'vtq', 'connection' => 'sqlite']]);
         $this->assertThrows('vtq needs "pgsql"', fn () => Queue::connection('bad'));
 

@@ -208,6 +208,15 @@ final class KeysTest extends Scenario
         $this->assertStringContainsString('later', Notes::all());
     }
 
+    public function testATimeoutKeepsTheLockIfAProgramStillRuns(): void
+    {
+        OverlapProbe::dispatch('a', action: 'time out in a program', tries: 1);
+        $this->runOneWorker();
+
+        $this->assertSame(1, DB::table('cache_locks')->count());
+        $this->assertStringContainsString('a child process runs', $this->log());
+    }
+
     public function testATimeoutLeavesTheLockOfAnotherJob(): void
     {
         OverlapProbe::dispatch('a', action: 'wait', tries: 1);

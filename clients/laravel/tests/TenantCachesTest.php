@@ -10,6 +10,7 @@ use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
 use PHPUnit\Framework\Attributes\TestWith;
 use Symfony\Component\Process\Process;
+use Vtq\Laravel\CacheScope;
 use Vtq\Laravel\Tests\Jobs\OverlapProbe;
 use Vtq\Laravel\Tests\Jobs\PriceProbe;
 use Vtq\Laravel\Tests\Support\Scenario;
@@ -36,6 +37,7 @@ final class TenantCachesTest extends Scenario
     protected function tearDown(): void
     {
         $this->configure($this->original);
+        CacheScope::rememberConfiguration();
         $this->redis->stop(0, SIGKILL);
         parent::tearDown();
     }
@@ -78,6 +80,24 @@ final class TenantCachesTest extends Scenario
                 'cache.stores.database.connection' => "t$tenant",
             ];
         });
+    }
+
+    public function testEachSelectedStoreHasItsOwnKeys(): void
+    {
+        $stores = [1 => 'database', 'file', 'redis'];
+        $this->assertThreeUniqueJobs(fn (int $tenant) => ['cache.default' => $stores[$tenant]]);
+    }
+
+    public function testAJobOfAnEarlierReleaseStaysUniqueWithAnyCacheAtStartup(): void
+    {
+        DB::select("SELECT vtq.send('default', '{}', unique_key => ?)", [UniqueLock::getKey(new PriceProbe('a'))]);
+        foreach (['database', 'file', 'redis'] as $store) {
+            $this->configure(['cache.default' => $store, 'cache.prefix' => $store]);
+            CacheScope::rememberConfiguration();
+            PriceProbe::dispatch('a');
+
+            $this->assertSame(1, DB::scalar("SELECT vtq.count('default')"), $store);
+        }
     }
 
     public function testWithoutATenantTheExclusiveKeyIsThatOfEarlierReleases(): void

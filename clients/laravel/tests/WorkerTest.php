@@ -160,6 +160,7 @@ final class WorkerTest extends Scenario
     }
 
     #[TestWith([null, 2, 32])]
+    #[TestWith(['long', 2, 32])]
     #[TestWith(['90', 2, 90])]
     #[TestWith([90, 600, 630])]
     #[TestWith([86400, 2, 43200])]

@@ -11,6 +11,7 @@ use Illuminate\Contracts\Queue\ShouldQueue;
 use Illuminate\Foundation\Queue\Queueable;
 use Illuminate\Support\Carbon;
 use Illuminate\Support\Facades\DB;
+use Illuminate\Support\Facades\Process;
 use Throwable;
 use Vtq\Laravel\Tests\Support\Notes;
 
@@ -46,6 +47,7 @@ class Probe implements ShouldQueue
                 Notes::add('uncommitted');
                 $this->waitForGate();
             }),
+            'time out in a program' => Process::run('kill -ALRM $PPID; while kill -0 $PPID; do sleep 0.1; done'),
             'leave a transaction open' => $this->leaveTransactionOpen(),
             'return with a row lock' => $this->lockRows(),
             'fail in an open transaction' => $this->failInOpenTransaction(),
