@@ -51,7 +51,7 @@ class JobTest < Scenario
 
     with_web_ui do |http, headers|
       page = http.get("/q/#{queue}/1", headers).body
-      ["NoteJob::Retried", "NoteJob::Busy", "execution 3", "after seven runs"].each { |text| assert_includes page, text }
+      ["NoteJob::Retried", "NoteJob::Busy", "execution 3", "seven runs"].each { |text| assert_includes page, text }
       assert_equal "303", http.post(page[%r{action="([^"]*/redrive)"}, 1], "", headers).code
     end
     drain
