@@ -218,3 +218,14 @@ async fn one_of_three_workers_keeps_reading_while_suspects_are_isolated() {
         worker.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn isolation_of_a_crashed_worker_counts_for_at_most_one_lease() {
+    let fixture = after_a_crash(2, 1).await;
+    let worker = fixture.start(gated(Arc::new(Semaphore::new(0))), |builder| builder);
+    until("the suspect to run in isolation", async || isolated(&worker) == 1).await;
+
+    let brief = "SELECT count(*) FROM vtq._worker WHERE isolating_until <= clock_timestamp() + '1 s'";
+    assert_eq!(fixture.number(brief).await, 1);
+    worker.kill();
+}

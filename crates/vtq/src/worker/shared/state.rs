@@ -355,7 +355,7 @@ impl Shared {
             .unwrap_or_else(|| lock(&self.queues[queue].setting).visibility_timeout)
     }
 
-    fn shortest_lease(&self) -> Duration {
+    pub(crate) fn shortest_lease(&self) -> Duration {
         let leases = self.queues.indexes().map(|queue| self.visibility_timeout(queue));
         leases.min().unwrap_or(Duration::from_secs(30))
     }

@@ -8,9 +8,7 @@ use crate::worker::connection::Session;
 use crate::worker::shared::report::IsolationAnswer;
 use crate::worker::shared::state::Shared;
 
-/// How long an isolation still counts after its suspect has crashed the worker.
-const DURATION: Duration = Duration::from_secs(9);
-const EXTEND_AFTER: Duration = Duration::from_secs(3);
+const MAX_DURATION: Duration = Duration::from_secs(9);
 
 /// What the database has of this worker's isolation.
 #[derive(Debug, Default)]
@@ -24,8 +22,13 @@ impl RecordedIsolation {
     pub(crate) async fn begin(&mut self, shared: &Shared, session: &mut Session) -> IsolationAnswer {
         let what = "begin an isolation";
         let refusal = session.run(what, |client| async move {
-            call::value(&*client, what, sql::BEGIN_ISOLATION, &[&&*shared.worker_id, &Interval(DURATION)])
-                .await
+            call::value(
+                &*client,
+                what,
+                sql::BEGIN_ISOLATION,
+                &[&&*shared.worker_id, &Interval(duration(shared))],
+            )
+            .await
         });
         if let Ok(Some(Interval(age))) = refusal.await {
             return IsolationAnswer::Refused(age);
@@ -35,9 +38,9 @@ impl RecordedIsolation {
     }
 
     pub(super) async fn tick(&mut self, shared: &Shared, session: &mut Session) {
-        if self.extended_at.is_some_and(|at| at.elapsed() >= EXTEND_AFTER) {
+        if self.extended_at.is_some_and(|at| at.elapsed() >= duration(shared) / 3) {
             self.extended_at = Some(Instant::now());
-            extend(shared, session, Some(Interval(DURATION))).await;
+            extend(shared, session, Some(Interval(duration(shared)))).await;
         }
     }
 
@@ -46,6 +49,11 @@ impl RecordedIsolation {
             extend(shared, session, None).await;
         }
     }
+}
+
+/// How long an isolation still counts after its suspect has crashed the worker. It must not outlast that suspect's lease.
+fn duration(shared: &Shared) -> Duration {
+    shared.shortest_lease().min(MAX_DURATION)
 }
 
 async fn extend(shared: &Shared, session: &mut Session, duration: Option<Interval>) {
