@@ -183,6 +183,7 @@ go_job() {
     # The tree cannot see a target directory outside the checkout.
     install -D "$1" "$work/vtq"
     step "the manual's Go program" 10m bash .ci/debian-tree run "$tree" env XDG_DATA_HOME="$work/data" "$work/vtq" dev -- tests/go/run
+    step 'its development database stops' 3m bash .ci/await-dev-stop "$work/data"
 }
 
 stage_pgmq() {
