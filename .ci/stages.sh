@@ -156,7 +156,7 @@ check_first_job() {
         note 'hiding PostgreSQL needs root, so vtq dev uses the installed one'
         machine=()
     fi
-    step "the README's Python example under vtq dev" 8m "${machine[@]}" bash .ci/check-first-job "$1"
+    step "the README's Python example under vtq dev" 8m env VTQ_CLIENTS="$cache/clients" "${machine[@]}" bash .ci/check-first-job "$1"
 }
 
 # The stages rails and laravel run the adapters' complete suites.
