@@ -16,7 +16,7 @@ const HEAD: usize = 1024;
 /// How many opening braces are tried as the start of a trailing reply. Each may need a pass over the line.
 const MAX_BRACES: usize = 16;
 
-/// A hash of the keys of an object.
+/// A hash of the keys of an object, and of its outcome. A logger may send the replies for only some outcomes.
 pub(super) type Keys = u64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +45,7 @@ pub(super) fn kind(line: &[u8]) -> Kind {
     }
     let mut hasher = DefaultHasher::new();
     object.keys().for_each(|key| key.hash(&mut hasher));
+    outcome.get().hash(&mut hasher);
     Kind::LogEntry(hasher.finish())
 }
 

@@ -178,6 +178,17 @@ async fn handler_that_replies_through_its_logger_is_restarted_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn log_entry_of_a_failure_does_not_hide_a_later_reply_with_the_same_keys() {
+    let world = with_messages(r#"{"max_attempts": 1, "timeout": 5}"#, 3).await;
+    let failure = r#"echo '{"level":"WARN","outcome":"retry"}'; echo '{"outcome":"retry"}'"#;
+    let handler = format!("while read -r line; do if mkdir first; then {failure}; else {LOG_DONE}; fi; done");
+
+    let ended = in_one_slot(&world, &handler, &[]).await;
+
+    assert_eq!(world.count("vtq.q_archive").await, 2, "{}", ended.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn request_has_no_character_at_which_a_reader_could_end_the_line() {
     let world = World::new().await;
     let payload = json!("Zoë\\\u{85}\u{2028}\u{2029}\u{b}\u{c}\u{1c}\r");
