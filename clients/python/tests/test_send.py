@@ -114,3 +114,32 @@ def test_enqueued_lists_a_large_batch(app, db):
 def test_an_invalid_option_is_rejected(options, message):
     with pytest.raises((TypeError, ValueError), match=message):
         vtq.App().job(lambda: None).using(**options)
+
+
+def large_messages(app, **options):
+    def large(n: int, text: str): ...
+
+    job = app.job(large).using(**options)
+    return [job.prepare(n, "Zoë\n\x1e" + "x" * size) for n, size in enumerate([1_100_000, 1, 600_000, 600_000, 1])]
+
+
+def test_a_send_in_parts_returns_its_ids_in_order(app, db):
+    ids = vtq.enqueue_batch(db, large_messages(app, max_attempts=3))
+
+    stored = """SELECT msg_id, message -> 'n', left(message ->> 'text', 6), max_attempts FROM vtq."default" ORDER BY 1"""
+    assert rows(db, stored) == [(msg_id, n, "Zoë\n\x1ex", 3) for n, msg_id in enumerate(ids)]
+    assert [msg_id.outcome for msg_id in ids] == ["sent"] * 5
+
+
+def test_a_send_in_parts_stores_nothing_if_its_last_message_fails(app, db):
+    db.execute("""ALTER TABLE vtq."default" ADD CHECK (message ->> 'n' <> '4')""")
+
+    with pytest.raises(psycopg.errors.CheckViolation):
+        vtq.enqueue_batch(db, large_messages(app))
+
+    assert rows(db, 'SELECT FROM vtq."default"') == []
+
+
+def test_a_send_in_parts_names_an_invalid_option_as_a_small_send_does(app, db):
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match='key "max_attempts" of message 1 is'):
+        vtq.enqueue_batch(db, large_messages(app, max_attempts=2**40))

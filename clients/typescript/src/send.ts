@@ -27,6 +27,11 @@ const SQL_KEYS = { uniqueKey: 'unique_key', groupKey: 'group_key', exclusiveKey:
 
 const ENQUEUE = 'SELECT e.msg_id::text AS "msgId", e.outcome FROM vtq.enqueue($1::text::jsonb, $2::text::jsonb) AS e ORDER BY e.place';
 
+/** The server is slow to build and copy one huge `jsonb`, so each line has a part of the messages. A queue's IDs ascend. */
+const ENQUEUE_PARTS = `SELECT e.msg_id::text AS "msgId", e.outcome
+FROM (SELECT unnest(string_to_array($1::text, chr(10))) AS line) AS p, vtq.enqueue(p.line::jsonb, $2::text::jsonb) AS e ORDER BY e.msg_id`;
+const PART_SIZE = 1_000_000;
+
 /**
  * Also returns the kind of the job that had a message's unique key. `vtq.find` has the statement's snapshot, so it sees
  * that job as it was before a replacement. A message that supersedes a job has its own ID, so that job is found by its key.
@@ -49,6 +54,7 @@ FROM sent AS s LEFT JOIN held AS h USING (queue, msg_id) ORDER BY s.place`;
 export async function send(run: Query, sends: readonly Encoded[]): Promise<Sent[]> {
   const [first] = sends;
   if (!first?.messages.length) return [];
+  if (sends.length === 1 && maySplit(first)) return run<Sent>(ENQUEUE_PARTS, [inParts(first), `{${sharedProperties(first)}}`]);
   const values =
     sends.length === 1
       ? [`[${first.messages.map((message) => `{${ownProperties(message)}}`).join()}]`, `{${sharedProperties(first)}}`]
@@ -58,6 +64,29 @@ export async function send(run: Query, sends: readonly Encoded[]): Promise<Sent[
   const rows = await run<Sent & { holder: string | null }>(ENQUEUE_UNIQUE, values);
   warnAboutOtherKinds(sends, rows);
   return Array.from(rows, ({ msgId, outcome }) => ({ msgId, outcome }));
+}
+
+/** Keys must be locked together, and an error for one must name its position in the whole call. */
+function maySplit({ messages }: Encoded): boolean {
+  const size = messages.reduce((sum, { json }) => sum + json.length, 0);
+  return size > PART_SIZE && !messages.some(({ keys }) => KEY_OPTIONS.some((name) => name in keys));
+}
+
+function inParts({ messages }: Encoded): string {
+  const pieces = ['['];
+  let size = 0;
+  for (const [place, message] of messages.entries()) {
+    // The first part reports an invalid option, and would word that differently for a single message.
+    if (size >= PART_SIZE && place > 1) {
+      pieces.push(']\n[');
+      size = 0;
+    } else if (place > 0) {
+      pieces.push(',');
+    }
+    pieces.push(`{${ownProperties(message)}}`);
+    size += message.json.length;
+  }
+  return `${pieces.join('')}]`;
 }
 
 function warnAboutOtherKinds(sends: readonly Encoded[], rows: (Sent & { holder: string | null })[]): void {

@@ -10,7 +10,7 @@ from typing import Any, Generic, Literal
 
 from typing_extensions import TypeVar
 
-from . import _drivers, _kinds
+from . import _drivers, _kinds, _parts
 from ._codec import Codec
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, KIND_HEADER
@@ -156,7 +156,22 @@ def _parse_id(text: str) -> MsgId:
 
 
 def _statement(messages: Sequence[Message]) -> tuple[str, str]:
-    return _checked_statement(messages) if _is_checked(messages) else (_SEND_MANY, "\n".join(describe_all(messages)))
+    if _is_checked(messages):
+        return _checked_statement(messages)
+    if _may_split(messages):
+        return _parts.SEND, _parts.parameter(_settings(messages[0]), list(map(_payload, messages)))
+    return _SEND_MANY, "\n".join(describe_all(messages))
+
+
+def _may_split(messages: Sequence[Message]) -> bool:
+    """Keys must be locked together, and an error in one message's settings must name its position in the whole call."""
+    size = sum(len(message._payload) for message in messages if isinstance(message, Message))
+    return (
+        len(messages) > 1
+        and size > _parts.PART_SIZE
+        and len(set(map(_settings, messages))) == 1
+        and messages[0]._options.keys().isdisjoint(("unique_key", "group_key", "exclusive_key"))
+    )
 
 
 def _is_checked(messages: Sequence[Message]) -> bool:
