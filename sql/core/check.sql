@@ -39,12 +39,8 @@ BEGIN
     IF unsettled <> '{}' THEN
         written := vtq._written_queues(unsettled);
     END IF;
-    -- A read finishes the batches of its queue, and those without a queue, even if it finds no message.
-    IF pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0 AND vtq._may_finish() THEN
-        with_batches := ARRAY(
-            SELECT coalesce(nullif(q.name, ''), queues[1]) FROM unnest(queues || ''::text) AS q (name)
-            WHERE (SELECT true FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue = q.name LIMIT 1)
-        );
+    IF pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0 THEN
+        with_batches := vtq._queues_with_batches(queues);
     END IF;
     FOREACH name IN ARRAY queues LOOP
         ready_ct := 1;
@@ -81,6 +77,28 @@ BEGIN
         is_written := name = ANY (written);
         RETURN NEXT;
     END LOOP;
+END;
+$$;
+
+-- vtq._queues_with_batches: those of the queues whose read may have a batch to finish.
+-- A read finishes the batches of its queue, and those without a queue, even if it finds no message.
+CREATE OR REPLACE FUNCTION vtq._queues_with_batches(queues text[])
+RETURNS text[]
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+AS $$
+BEGIN
+    IF NOT vtq._may_finish() THEN
+        RETURN '{}';
+    END IF;
+    RETURN ARRAY(
+        SELECT coalesce(nullif(q.name, ''), queues[1]) FROM unnest(queues || ''::text) AS q (name)
+        WHERE (SELECT true FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue = q.name LIMIT 1)
+    );
 END;
 $$;
 

@@ -3,6 +3,7 @@
 pub(crate) mod backoff;
 pub mod on;
 pub(crate) mod options;
+pub(crate) mod outlook;
 pub(crate) mod read;
 pub(crate) mod result;
 pub(crate) mod send;

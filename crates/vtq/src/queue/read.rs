@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use crate::error::{Error, Result};
 use crate::message::{Message, MessageId};
 use crate::name::QueueName;
+use crate::queue::outlook::{self, Upcoming};
 use crate::sql;
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
@@ -122,25 +123,42 @@ pub(crate) struct Key {
     pub(crate) limit: usize,
 }
 
+/// The statement of a claim.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClaimForm {
+    Plain,
+    /// It uses the per-queue function `quick_claim`, and fails if the queue lacks that function or a row stays locked.
+    Quick,
+    WithOutlook,
+}
+
+/// The result of a claim.
+pub(crate) struct Claim {
+    pub(crate) claimed: Vec<Claimed>,
+    pub(crate) outlook: Option<Vec<Upcoming>>,
+}
+
 /// What a worker's claim has beyond the options of a read.
 pub(crate) struct ClaimTerms<'a> {
     pub(crate) positions: Option<&'a Positions>,
     pub(crate) holder: i32,
-    pub(crate) is_quick: bool,
+    pub(crate) form: ClaimForm,
     /// A claim that reaches the server after this time returns no messages.
     pub(crate) deadline: Option<DateTime<Utc>>,
 }
 
-/// Reads for a worker: after its read positions, and with its number as the holder. With `is_quick` it uses
-/// the per-queue function `quick_claim`, and fails if the queue lacks that function or a row stays locked.
+/// Reads for a worker: after its read positions, and with its number as the holder.
 pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
     options: &ReadOptions,
-    ClaimTerms { positions, holder, is_quick, deadline }: ClaimTerms<'_>,
-) -> Result<Vec<Claimed>> {
-    let (function, lock_timeout) =
-        if is_quick { ("quick_claim", Some(QUICK_CLAIM_LOCK_TIMEOUT)) } else { ("read", None) };
+    ClaimTerms { positions, holder, form, deadline }: ClaimTerms<'_>,
+) -> Result<Claim> {
+    let (statement, lock_timeout) = match form {
+        ClaimForm::Plain => (sql::per_queue::claim(queue, "read"), None),
+        ClaimForm::Quick => (sql::per_queue::claim(queue, "quick_claim"), Some(QUICK_CLAIM_LOCK_TIMEOUT)),
+        ClaimForm::WithOutlook => (outlook::claim(queue), None),
+    };
     let qty = qty(options.qty)?;
     let visibility_timeout = options.visibility_timeout.map(Interval);
     let ready_at = positions.map(|positions| &positions.ready_at);
@@ -148,8 +166,22 @@ pub(crate) async fn claim<C: Caller>(
     let params: Params<'_> =
         &[&queue.as_str(), &visibility_timeout, &qty, &ready_at, &msg_id, &holder, &lock_timeout, &deadline];
     let what = format!("read from queue `{queue}`");
-    let rows = match call::rows(client, &what, &sql::per_queue::claim(queue, function), params).await {
-        Err(error) if !is_quick && (error.is_missing_function() || error.is_missing_column()) => {
+    let mut outlook = None;
+    let rows = match call::rows(client, &what, &statement, params).await {
+        Ok(rows) if form == ClaimForm::WithOutlook => {
+            let first = call::only(&rows, &what)?;
+            outlook = outlook::decode(first, &what)?;
+            let has_messages = call::column::<Option<MessageId>>(first, 0, &what)?.is_some();
+            if has_messages { rows } else { Vec::new() }
+        }
+        // The outlook needs more objects than a read. The server rejects such a statement before it leases a message.
+        Err(error) if form == ClaimForm::WithOutlook && !error.is_retryable() => {
+            let terms = ClaimTerms { positions, holder, form: ClaimForm::Plain, deadline };
+            return Box::pin(claim(client, queue, options, terms)).await;
+        }
+        Err(error)
+            if form == ClaimForm::Plain && (error.is_missing_function() || error.is_missing_column()) =>
+        {
             call::rows(client, &what, sql::CLAIM, params).await?
         }
         rows => rows?,
@@ -161,7 +193,7 @@ pub(crate) async fn claim<C: Caller>(
     };
     let mut claimed: Vec<Claimed> = rows.iter().map(claimed).collect::<Result<_>>()?;
     sort_by_due_time(&mut claimed);
-    Ok(claimed)
+    Ok(Claim { claimed, outlook })
 }
 
 /// Looks up the keys, the start of the wait and the earlier run time of the messages that need it.

@@ -153,7 +153,8 @@ impl<'a> Fetcher<'a> {
             let served = &shared.queues[queue];
             let (workers, rank) = served.workers_and_rank();
             let retry_at = self.readers[queue].retry_at();
-            Status { has_room: has_room[served.source.capsule], load, workers, rank, retry_at }
+            let has_leases = shared.deliveries().of(&[queue]) > 0;
+            Status { has_room: has_room[served.source.capsule], load, has_leases, workers, rank, retry_at }
         };
         self.planner.update(is_listening, status, shared.take_heard(), now);
         if !shared.may_read() && shared.deliveries().len() == 0 {
@@ -390,7 +391,13 @@ mod tests {
             Arc::new(Shared::new(builder, Handle::current(), reports, CancellationToken::new()).unwrap());
         let lender = Lender::default();
         let mut fetcher = Fetcher::new(&shared, &lender);
-        let read = Read { queue: 0, limit: None, follows_check: true, is_in_series: false };
+        let read = Read {
+            queue: 0,
+            limit: None,
+            follows_check: true,
+            is_in_series: false,
+            may_replace_check: false,
+        };
         fetcher.planner.after_probe(0, Instant::now());
         fetcher.session.set_server_time(chrono::Utc::now() - Duration::from_secs(3600));
 

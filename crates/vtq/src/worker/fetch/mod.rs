@@ -6,6 +6,7 @@
 //! | `fetcher.rs` | What does a round do, and how many messages does it take? |
 //! | `signals.rs` | How does the worker ask for notifications, and send hints to other workers? |
 //! | `check.rs` | Which queues have work? |
+//! | `lookahead.rs` | When does a read need no check? |
 //! | `discover.rs` | Which queues match the patterns? |
 //! | `order.rs` | In which order does a worker pool read its queues? |
 //! | `reader.rs` | Which statements does a read of one queue run? |
@@ -19,6 +20,7 @@ mod accept;
 mod check;
 mod discover;
 mod fetcher;
+mod lookahead;
 mod once;
 mod order;
 mod planner;

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | read | a sender notifies, a message becomes due, it has a backlog, or a check finds work | `queue.rs` |
 //! | left to another worker | that worker has the turn | `turn.rs` |
-//! | checked | after a read, at each poll, and at the slow safety check | this one |
+//! | checked | after a read that may have left work, at each poll, and at the slow safety check | this one |
 //! | polled | senders do not notify, or would do so too often | `flood.rs`, `pace.rs` |
 //!
 //! Senders notify only after a worker's *announcement*. A send that began earlier does not see it. So an announced queue is
@@ -28,7 +28,7 @@ use rand::{RngExt as _, SeedableRng};
 
 use self::flood::Flood;
 use self::queue::QueuePlan;
-pub(super) use self::queue::{Finding, Read, ReadReport};
+pub(super) use self::queue::{Finding, Read, ReadReport, Remainder};
 pub(super) use self::status::Status;
 use self::timers::{IDLE_POLL, LINGER, SAFETY_CHECK};
 use crate::worker::shared::hint::{Heard, Hint};

@@ -4,14 +4,16 @@ use std::time::{Duration, Instant};
 
 use crate::client::CachingClient;
 use crate::error::{Error, Result};
-use crate::queue::read::{self, ClaimTerms, Claimed, Positions, ReadOptions};
+use crate::queue::outlook::Upcoming;
+use crate::queue::read::{self, Claim, ClaimForm, ClaimTerms, Claimed, Positions, ReadOptions};
 use crate::queue::settle;
 use crate::sql::param::Params;
 use crate::sql::{self, call};
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
 use crate::worker::fetch::accept::accept;
-use crate::worker::fetch::planner::{Read, ReadReport};
+use crate::worker::fetch::lookahead::{Leases, Lookahead};
+use crate::worker::fetch::planner::{Read, ReadReport, Remainder};
 use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom};
 use crate::worker::fetch::probe::{Allowance, Prober};
 use crate::worker::fetch::sweep::Sweeper;
@@ -49,6 +51,7 @@ pub(super) struct Reader<'a> {
     served: &'a ServedQueue,
     cursor: Cursor,
     lookback: Lookback,
+    lookahead: Lookahead,
     pub(super) sweeper: Sweeper,
     pub(super) prober: Prober<'a>,
     backoff: QueueBackoff,
@@ -69,6 +72,7 @@ impl<'a> Reader<'a> {
             served: &shared.queues[queue],
             cursor: Cursor::default(),
             lookback: Lookback::default(),
+            lookahead: Lookahead::default(),
             sweeper: Sweeper::default(),
             prober: Prober::new(shared, queue),
             backoff: QueueBackoff::default(),
@@ -109,8 +113,15 @@ impl<'a> Reader<'a> {
             return Ok(None);
         }
         let (asked_at, leased_at) = (Instant::now(), Moment::now());
-        let Some(mut claimed) = self.claim(session, client, &request, read).await? else { return Ok(None) };
+        let form = self.form(&request, read);
+        let Some(Claim { mut claimed, outlook }) = self.claim(session, client, &request, form).await? else {
+            return Ok(None);
+        };
         session.worked();
+        let remainder = match form {
+            ClaimForm::WithOutlook => self.remainder(outlook.as_deref(), &claimed),
+            ClaimForm::Plain | ClaimForm::Quick => None,
+        };
 
         match request.kind {
             ReadKind::Planned(from) => {
@@ -135,7 +146,16 @@ impl<'a> Reader<'a> {
         let found = claimed.len();
         accept(self.shared, self.queue, claimed, leased_at);
         let must_look_back = read.is_in_series && self.lookback.is_start_next();
-        Ok(Some(ReadReport { found, is_full: found == request.qty, must_look_back }))
+        Ok(Some(ReadReport { found, is_full: found == request.qty, must_look_back, remainder }))
+    }
+
+    fn remainder(&mut self, outlook: Option<&[Upcoming]>, claimed: &[Claimed]) -> Option<Remainder> {
+        let (shared, queue) = (self.shared, self.queue);
+        let new_ids: Vec<_> = claimed.iter().map(|one| one.message.id()).collect();
+        let is_held = |id| shared.deliveries().has(queue, id);
+        let leases =
+            Leases { new_ids: &new_ids, duration: shared.visibility_timeout(queue), is_held: &is_held };
+        self.lookahead.after_read(outlook, &leases, Instant::now())
     }
 
     async fn look_up_suspects(&self, session: &Session, client: &CachingClient, claimed: &mut [Claimed]) {
@@ -225,14 +245,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Runs the claim. `None`: a quick claim failed, and a plain read has to follow.
-    async fn claim(
-        &mut self,
-        session: &Session,
-        client: &CachingClient,
-        request: &Request,
-        read: Read,
-    ) -> Result<Option<Vec<Claimed>>> {
+    fn form(&self, request: &Request, read: Read) -> ClaimForm {
         let has_position = matches!(request.kind, ReadKind::Planned(ReadFrom::Position | ReadFrom::Recent));
         // Under a limit, the quick claim would only call the read.
         let is_limited = lock(&self.served.setting).max_in_flight.is_some();
@@ -241,12 +254,34 @@ impl<'a> Reader<'a> {
             && read.is_in_series
             && !is_limited
             && self.lacked_quick_claim.is_none_or(|at| at.elapsed() >= WITHOUT_QUICK_CLAIM);
+        let is_planned = matches!(request.kind, ReadKind::Planned(_));
+        if is_quick {
+            ClaimForm::Quick
+        } else if read.may_replace_check && is_planned && self.lookahead.is_useful(Instant::now()) {
+            ClaimForm::WithOutlook
+        } else {
+            ClaimForm::Plain
+        }
+    }
+
+    /// Runs the claim. `None`: a quick claim failed, and a plain read has to follow.
+    async fn claim(
+        &mut self,
+        session: &Session,
+        client: &CachingClient,
+        request: &Request,
+        form: ClaimForm,
+    ) -> Result<Option<Claim>> {
+        let is_quick = form == ClaimForm::Quick;
         let lease = self.shared.visibility_timeout(self.queue);
         let options = ReadOptions::new().qty(request.qty).visibility_timeout(lease);
-        let positions = request.positions.as_ref();
+        // With empty positions, a read begins at the start and omits its sweep. The outlook shows if that was needed.
+        let without_sweep =
+            (form == ClaimForm::WithOutlook && self.lookahead.was_clear).then(Positions::default);
+        let positions = request.positions.as_ref().or(without_sweep.as_ref());
         let delay = longest_claim_delay(lease, self.shared.vtq.statement_limit());
         let deadline = session.server_time().map(|now| now + delay);
-        let terms = ClaimTerms { positions, holder: self.shared.holder(), is_quick, deadline };
+        let terms = ClaimTerms { positions, holder: self.shared.holder(), form, deadline };
         let claim = read::claim(client, &self.served.name, &options, terms);
         match session.bounded("read", claim).await {
             Err(error) if is_quick && error.is_lock_timeout() => {

@@ -147,6 +147,11 @@ impl HeldDeliveries {
         self.queues.iter().flat_map(HashMap::values).filter_map(|delivery| delivery.batch_id).collect()
     }
 
+    /// Returns whether any delivery of a message is registered.
+    pub(crate) fn has(&self, queue: usize, id: MessageId) -> bool {
+        self.queues[queue].contains_key(&id)
+    }
+
     /// Returns a registered delivery.
     pub(crate) fn get(&self, queue: usize, lease: Lease) -> Option<&HeldDelivery> {
         let latest = self.queues[queue].get(&lease.id).filter(|delivery| delivery.record.lease == lease);

@@ -1,7 +1,8 @@
 //! The reasons to read or check one queue.
 //!
 //! A check follows the last read of a series. It finds what the reads have left, and when the next message is due or the next
-//! lease expires. Everything else that makes a message ready causes a notification.
+//! lease expires. Everything else that makes a message ready causes a notification. A single read of a nearly empty queue
+//! reports the same, and then needs no check.
 
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,8 @@ pub(crate) struct Read {
     pub(crate) follows_check: bool,
     /// Whether more reads will probably follow soon.
     pub(crate) is_in_series: bool,
+    /// Whether its report may have a remainder.
+    pub(crate) may_replace_check: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +39,16 @@ pub(crate) struct ReadReport {
     pub(crate) is_full: bool,
     /// Whether a read from further back must follow immediately.
     pub(crate) must_look_back: bool,
+    /// Set if the read is known to have left no message that is ready or blocked.
+    pub(crate) remainder: Option<Remainder>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Remainder {
+    /// The time until the next message is due, or another worker's lease expires.
+    pub(crate) due_in: Option<Duration>,
+    /// The time until this worker's first lease expires.
+    pub(crate) own_lease: Option<Duration>,
 }
 
 /// A row of `vtq._check_queues`.
@@ -66,6 +79,8 @@ pub(super) struct QueuePlan {
     read_at: Option<Instant>,
     /// When the next message is due, according to the last check or claim.
     due_at: Option<Instant>,
+    /// A further due time, which no longer applies when this worker's jobs have succeeded.
+    own_lease_until: Option<Instant>,
     /// Whether the last read was full. The worker then keeps reading, even without the turn.
     has_backlog: bool,
     /// This worker's part of the messages that another has offered.
@@ -112,6 +127,7 @@ impl QueuePlan {
             check_at: Some(now),
             read_at: None,
             due_at: None,
+            own_lease_until: None,
             has_backlog: false,
             share: None,
             follows_check: false,
@@ -164,12 +180,23 @@ impl QueuePlan {
 
     pub(super) fn set_status(&mut self, status: Status, now: Instant) {
         self.status = status;
+        self.own_lease_until.take_if(|_| !status.has_leases);
         self.turn.update(status, now);
+    }
+
+    fn next_due(&self) -> Option<Instant> {
+        self.due_at.into_iter().chain(self.own_lease_until).min()
+    }
+
+    fn set_due(&mut self, at: Option<Instant>) {
+        self.due_at = at;
+        self.own_lease_until = None;
     }
 
     pub(super) fn tick(&mut self, now: Instant) {
         self.unnotified_until.take_if(|until| *until <= now);
-        if let Some(at) = self.due_at.take_if(|at| *at <= now) {
+        if let Some(at) = self.next_due().filter(|at| *at <= now) {
+            self.set_due(None);
             self.expect_message(at);
             // The lease that expires may be the holder's own, so two workers do not wait for its claim.
             if self.status.rank < 2 && self.turn.is_holder_silent(at) {
@@ -208,7 +235,7 @@ impl QueuePlan {
             Heard::Hint(Hint::Claim { notified_ct, due_in_ms }) => {
                 if self.turn.hear_claim(notified_ct, self.status, now) && self.takes_turns() {
                     self.review = None;
-                    self.due_at = due_in_ms.map(|ms| now + Duration::from_millis(ms.into()));
+                    self.set_due(due_in_ms.map(|ms| now + Duration::from_millis(ms.into())));
                 }
             }
         }
@@ -224,6 +251,10 @@ impl QueuePlan {
     }
 
     pub(super) fn note(&mut self, news: News, now: Instant) {
+        if news != News::Recorded {
+            // A message that has not succeeded may still be leased.
+            self.set_due(self.next_due());
+        }
         match news {
             News::Recorded => self.turn.note_outcome(),
             News::Failed if self.turn.note_failure(now) => {
@@ -304,7 +335,7 @@ impl QueuePlan {
     pub(super) fn after_check(&mut self, finding: Finding, idle_interval: Duration, now: Instant) {
         self.check_at = None;
         self.last_check = Some(now);
-        self.due_at = finding.due_in.and_then(|due_in| now.checked_add(due_in));
+        self.set_due(finding.due_in.and_then(|due_in| now.checked_add(due_in)));
         self.has_ready = finding.ready_ct > 0;
         self.is_only_blocked = finding.is_blocked && !self.has_ready;
         match &mut self.mode {
@@ -358,7 +389,7 @@ impl QueuePlan {
             set_by(&mut self.read_at, now);
         }
         let is_unfinished = self.check_at.is_some() || self.has_ready || self.is_read_due(now);
-        let due_at = if is_unfinished { Some(now) } else { self.due_at };
+        let due_at = if is_unfinished { Some(now) } else { self.next_due() };
         Some(self.turn.claim(due_at, self.status.load, now))
     }
 
@@ -410,6 +441,7 @@ impl QueuePlan {
             limit: limit.filter(|_| self.takes_turns() && !outranks_another),
             follows_check: self.follows_check,
             is_in_series: self.is_in_series(),
+            may_replace_check: self.is_announced() && !self.is_in_series() && !self.follows_check,
         })
     }
 
@@ -440,6 +472,10 @@ impl QueuePlan {
             } else if report.found == 0 {
                 self.check_by(now + FOLLOW_UP);
             }
+        } else if let Some(Remainder { due_in, own_lease }) = report.remainder {
+            self.has_ready = false;
+            self.due_at = due_in.and_then(|time| now.checked_add(time));
+            self.own_lease_until = own_lease.and_then(|time| now.checked_add(time));
         } else if report.found == expected_ct && report.found > 0 {
             self.check_by(now + FOLLOW_UP);
         } else if !self.turn.is_vacant() {
@@ -448,8 +484,9 @@ impl QueuePlan {
         if self.turn.is_held() && report.found > 0 {
             self.turn.note_start(now);
             self.turn.expect_read(self.status, now);
-            self.review = Some(if report.is_full { Review::Count } else { Review::Load });
-            if report.is_full {
+            let may_have_more = report.is_full && report.remainder.is_none();
+            self.review = Some(if may_have_more { Review::Count } else { Review::Load });
+            if may_have_more {
                 self.check_by(now);
             }
         }
@@ -467,7 +504,7 @@ impl QueuePlan {
             self.next_check(now),
             self.next_claim(),
             self.next_announcement(now).filter(|_| is_listening),
-            self.due_at,
+            self.next_due(),
             self.review.map(|_| now),
         ];
         times.into_iter().flatten().min()

@@ -245,6 +245,7 @@ impl Fleet {
         let status = |queue| Status {
             has_room,
             load,
+            has_leases: running.iter().any(|(job, _)| self.jobs[*job].queue == queue),
             workers,
             rank: (number + queue) as u32 % workers,
             retry_at: None,
@@ -288,10 +289,22 @@ impl Fleet {
             found += 1;
         }
         self.costs[read.queue].reads += 1;
-        worker.planner.after_read(
-            read,
-            ReadReport { found, is_full: found == wanted, must_look_back: false },
-            now,
-        );
+        let remainder = self.remainder(number, read.queue).filter(|_| read.may_replace_check);
+        let report = ReadReport { found, is_full: found == wanted, must_look_back: false, remainder };
+        self.workers[number].planner.after_read(read, report, now);
+    }
+
+    /// Every second queue is too large for an outlook.
+    fn remainder(&self, worker: usize, queue: usize) -> Option<Remainder> {
+        let visible_at = &self.queues[queue].visible_at;
+        if queue % 2 == 1 || visible_at.values().any(|at| *at <= self.now) {
+            return None;
+        }
+        let earliest = |is_own: bool| {
+            let runs = |job: usize| self.workers[worker].running.iter().any(|(own, _)| *own == job);
+            let times = visible_at.iter().filter(|(job, _)| runs(**job) == is_own).map(|(_, at)| *at);
+            times.min().map(|at| Duration::from_millis(at - self.now))
+        };
+        Some(Remainder { due_in: earliest(false), own_lease: earliest(true) })
     }
 }

@@ -9,6 +9,8 @@ pub(crate) struct Status {
     pub(crate) has_room: bool,
     /// How many jobs this worker has, in all queues.
     pub(crate) load: usize,
+    /// Whether this worker has leased any of the queue's messages.
+    pub(crate) has_leases: bool,
     /// How many workers the queue has, and this worker's position among them. Both can be out of date.
     pub(crate) workers: u32,
     pub(crate) rank: u32,

@@ -57,6 +57,19 @@ fn cost_follows_the_jobs_and_not_the_workers() {
 }
 
 #[test]
+fn short_job_in_a_small_queue_costs_one_read_and_no_check() {
+    for workers in [1, 8] {
+        let (mut fleet, _) = with_holder(workers);
+        fleet.costs.fill(Cost::default());
+
+        fleet.send(0, 1, 10);
+
+        fleet.run(2 * LEASE);
+        assert_eq!((fleet.costs[0].reads, fleet.costs[0].checks), (1, 0), "{workers} workers");
+    }
+}
+
+#[test]
 fn empty_queue_costs_nothing_beside_a_busy_or_flooded_one() {
     for (rate, is_flood) in [(20.0, false), (1000.0, true)] {
         let mut fleet = Fleet::new(16, 2, 2).settled();
@@ -256,7 +269,10 @@ fn after_a_read(report: ReadReport, now: Instant) -> Planner {
 #[test]
 fn worker_prefetches_only_during_a_backlog() {
     for is_full in [false, true] {
-        let planner = after_a_read(ReadReport { found: 1, is_full, must_look_back: false }, Instant::now());
+        let planner = after_a_read(
+            ReadReport { found: 1, is_full, must_look_back: false, remainder: None },
+            Instant::now(),
+        );
 
         assert_eq!(planner.may_prefetch(&[0]), is_full);
     }
@@ -265,7 +281,7 @@ fn worker_prefetches_only_during_a_backlog() {
 #[test]
 fn read_needs_a_probe_unless_the_table_was_recently_written() {
     let (now, lease) = (Instant::now(), Duration::from_secs(30));
-    let report = |found| ReadReport { found, is_full: false, must_look_back: false };
+    let report = |found| ReadReport { found, is_full: false, must_look_back: false, remainder: None };
     assert!(after_a_read(report(0), now).needs_probe(0, lease, now));
 
     let mut planner = after_a_read(report(1), now);
@@ -279,7 +295,8 @@ fn read_needs_a_probe_unless_the_table_was_recently_written() {
 #[test]
 fn idle_queue_with_waiting_lanes_needs_no_probe_until_a_lease_expires() {
     let (now, lease) = (Instant::now(), Duration::from_secs(30));
-    let mut planner = after_a_read(ReadReport { found: 0, is_full: false, must_look_back: false }, now);
+    let mut planner =
+        after_a_read(ReadReport { found: 0, is_full: false, must_look_back: false, remainder: None }, now);
 
     planner.after_check(0, Finding { is_blocked: true, due_in: Some(lease), ..Finding::default() }, now);
 
