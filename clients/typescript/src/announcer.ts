@@ -1,8 +1,13 @@
 // Tells the engine which call is starting, in a way that survives a crash or an endless loop.
 
-import { closeSync, openSync, writeSync } from 'node:fs';
+import { closeSync, openSync, readSync, writeSync } from 'node:fs';
 
 import type { Link } from './channel.js';
+import { now } from './pacer.js';
+
+/** The offset of the word in which the engine stores the last revoked call, and how long a copy of it is valid. */
+const REVOKED_AT = 2 ** 20;
+const REVOKED_VALID_MS = 10;
 
 export class Announcer {
   readonly #channel: Link;
@@ -12,6 +17,7 @@ export class Announcer {
   #lastId = 0;
   /** The position of the word that has the last call. */
   #lastPool = 0;
+  #revoked = { id: 0, readAt: -Infinity };
 
   constructor(channel: Link) {
     this.#channel = channel;
@@ -20,6 +26,7 @@ export class Announcer {
   open(path: string): void {
     try {
       this.#marker = openSync(path, 'r+');
+      this.#channel.send('{"type":"revocable"}');
     } catch {
       // The application has changed its user, for example. Frames work everywhere.
     }
@@ -35,6 +42,16 @@ export class Announcer {
     this.#lastId = id;
     this.#lastPool = pool;
     if (!this.#mark(1)) this.#channel.sendNow(`{"type":"started","id":${id},"on":"stack"}`);
+  }
+
+  /** Call it after `start`. Either the engine has then seen the start, or this process sees the revocation. */
+  isRevoked(id: number): boolean {
+    const readAt = now();
+    if (this.#marker !== undefined && readAt - this.#revoked.readAt > REVOKED_VALID_MS) {
+      const length = readSync(this.#marker, this.#word, 0, 8, REVOKED_AT);
+      this.#revoked = { id: length === 8 ? Number(this.#word.readBigUInt64LE()) : 0, readAt };
+    }
+    return id <= this.#revoked.id;
   }
 
   /** The engine must not blame the last call for code that blocks the event loop later. */

@@ -96,8 +96,7 @@ export class Dispatcher {
       }
       case 'cancel':
         if (this.#slots.remove(frame.id)) {
-          this.#runs.delete(frame.id);
-          this.#channel.sendNow(`{"type":"returned","id":${frame.id}}`);
+          this.#return(frame.id);
         } else if (frame.cause !== 'recall') {
           const { id, cause } = frame;
           this.#pacer.run(() => this.#runs.get(id)?.ctx.cancel(cause));
@@ -132,6 +131,11 @@ export class Dispatcher {
     }
   }
 
+  #return(id: number): void {
+    this.#runs.delete(id);
+    this.#channel.sendNow(`{"type":"returned","id":${id}}`);
+  }
+
   async #start(frame: JobFrame, run: Run): Promise<void> {
     const { id } = frame;
     const { ctx } = run;
@@ -141,6 +145,11 @@ export class Dispatcher {
     let isDecoded = false;
     const startedAt = now();
     this.#announcer.start(id, frame.pool);
+    if (frame.revocable && this.#announcer.isRevoked(id)) {
+      this.#return(id);
+      this.#slots.free(frame);
+      return;
+    }
     try {
       const job = this.#find(frame);
       // A replacement process may have loaded code that differs from the worker's manifest.

@@ -27,6 +27,8 @@ export interface JobFrame extends AttemptFields {
   /** If set, the job waits until fewer than `slots` jobs of this pool are running. */
   pool?: number;
   slots?: number;
+  /** Whether the engine may take the job back through the marker. */
+  revocable?: boolean;
 }
 
 /** What the database has recorded for an attempt. After a failure, it is usually `retry` or `dead`. */

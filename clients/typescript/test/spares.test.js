@@ -1,6 +1,7 @@
 // A process holds spare jobs while its handlers are fast.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -120,4 +121,23 @@ test('a redelivered job that has finished is not repeated if the next one crashe
 
   const runs = (await readFile(join(cwd, 'runs'), 'utf8')).trim().split('\n');
   assert.deepEqual(runs.map(Number).sort(), numbers(10));
+});
+
+test('a job that blocks the event loop holds back at most one spare for each slot, and none runs twice', async () => {
+  const app = new App({ database: databaseUrl });
+  const runs = [];
+  const countLeased = () => Number(execFileSync('psql', [databaseUrl, '-XAtc', 'SELECT count(*) FROM vtq.blocked WHERE vt > now()']));
+  const leased = [];
+  const job = app.job('blocked', { queue: 'blocked' }, (number) => {
+    if (runs.push(number) % 1200 > 0) return;
+    for (let tries = 0; tries < 100 && countLeased() > 4; tries++) execFileSync('sleep', ['0.2']);
+    leased.push(countLeased());
+  });
+  await app.migrate();
+  await job.enqueueBatch(pool, numbers(3000));
+
+  await app.run({ concurrency: 2, once: true });
+
+  assert.ok(Math.max(...leased) <= 4, String(leased));
+  assert.deepEqual(runs.sort((a, b) => a - b), numbers(3000));
 });

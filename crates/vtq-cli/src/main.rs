@@ -29,6 +29,10 @@ use crate::args::{Args, Command, Usage};
 use crate::exit::Exit;
 use crate::output::{BrokenPipe, clean_lines, print, print_error};
 
+/// A worker allocates each message on one thread, and frees it on another. The C library's allocator is slow at that.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     name_service::use_built_in_sources();
@@ -61,14 +65,11 @@ fn start() -> Exit {
 }
 
 fn runtime(command: &Command) -> std::io::Result<Runtime> {
-    let mut builder = Builder::new_multi_thread();
     // Passing jobs to a handler process takes less time than waking another thread for it.
-    if let Command::Start(start) = command
-        && (start.spawn.is_some() || start.socket_fd.is_some())
-        && start.processes.unwrap_or(1) == 1
-    {
-        builder.worker_threads(1);
-    }
+    let has_one_process = matches!(command, Command::Start(start)
+        if (start.spawn.is_some() || start.socket_fd.is_some()) && start.processes.unwrap_or(1) == 1);
+    let mut builder =
+        if has_one_process { Builder::new_current_thread() } else { Builder::new_multi_thread() };
     builder.enable_all().build()
 }
 

@@ -86,7 +86,8 @@ impl Handlers {
                 Runner::Remote(pool) => capsule
                     .allow_only(pool.queues())
                     .location(pool.location())
-                    .holds_spares(pool.holds_spares()),
+                    .holds_spares(pool.holds_spares())
+                    .can_revoke(pool.can_revoke()),
                 // The attempt starts when a process reads the message. Suspects get no extra process.
                 Runner::Pipe(pipe) => {
                     capsule.location(Location::Parent).availability(pipe.availability().clone())
@@ -178,10 +179,11 @@ impl Handler for Logged {
                 format!("{queue}/{}: telemetry headers are omitted: the headers are too large", lease.id);
             self.log.emit(Line::new(events::TELEMETRY_OMITTED, text).queue(&queue).with("msg_id", lease.id));
         }
+        // The large futures are boxed, because every attempt would otherwise copy the largest one.
         let ended = match &self.runner {
-            Runner::Exec(exec) => exec.run(message, &context).await,
-            Runner::Pipe(pipe) => pipe.run(message, &context).await,
-            Runner::Post(post) => post.run(message, &context).await,
+            Runner::Exec(exec) => Box::pin(exec.run(message, &context)).await,
+            Runner::Pipe(pipe) => Box::pin(pipe.run(message, &context)).await,
+            Runner::Post(post) => Box::pin(post.run(message, &context)).await,
             Runner::Remote(pool) => pool.run(message, &context).await,
         };
         let RunResult { outcome, why, warning } = ended;

@@ -46,6 +46,7 @@ mod socket;
 mod steps;
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -91,6 +92,8 @@ struct Inner {
     shutdown: Shutdown,
     health: OnceLock<WorkerHealth>,
     availability: Availability,
+    /// Whether the latest normal process lets the worker revoke its spares.
+    can_revoke: Arc<AtomicBool>,
     reports: Reports,
     outbox: Arc<Outbox>,
     state: Mutex<State>,
@@ -170,6 +173,7 @@ impl Remote {
             shutdown: shutdown.clone(),
             health: OnceLock::new(),
             availability: Availability::default(),
+            can_revoke: Arc::default(),
             reports: Reports::default(),
             outbox,
             state: Mutex::default(),
@@ -220,6 +224,7 @@ impl Remote {
             state.overlaps.record_start(process.role, other.role);
         }
         state.is_recycling &= process.role == Role::Extra;
+        self.0.can_revoke.fetch_and(process.role == Role::Extra, Ordering::Relaxed);
         state.processes.push(process);
         self.0.changed.notify_waiters();
         self.0.outbox.changed.notify_one();
@@ -368,6 +373,10 @@ impl Remote {
                 }
                 ("started", Some(id)) => process.start(id, frame.runs_on, now),
                 ("returned", Some(id)) => process.take_back(id),
+                ("revocable", _) if process.role == Role::Normal => {
+                    process.allows_revocation = true;
+                    self.0.can_revoke.store(true, Ordering::Relaxed);
+                }
                 ("blocking", id) => process.pulse.name(id),
                 ("pong", _) => process.pulse.answered(),
                 ("logged", Some(id)) => self.0.outbox.confirm(id),

@@ -107,7 +107,10 @@ impl<'a> FromSql<'a> for RawJson {
             Some((1, text)) => std::str::from_utf8(text)?,
             _ => return Err("unknown version of the binary jsonb format".into()),
         };
-        Ok(Self(RawValue::from_string(text.to_owned())?))
+        #[allow(unsafe_code, reason = "parsing a large payload again is the main cost of relaying it")]
+        // SAFETY: The server prints `jsonb` as one valid JSON value, without surrounding whitespace.
+        let value = unsafe { RawValue::from_string_unchecked(text.to_owned()) };
+        Ok(Self(value))
     }
 
     fn accepts(ty: &Type) -> bool {

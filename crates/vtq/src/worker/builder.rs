@@ -1,6 +1,7 @@
 //! The configuration of a worker.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -35,6 +36,7 @@ pub struct Capsule {
     pub(super) concurrency: usize,
     pub(super) location: Location,
     pub(super) holds_spares: bool,
+    pub(super) can_revoke: Arc<AtomicBool>,
     pub(super) availability: Availability,
     pub(super) handler: Arc<dyn AnyHandler>,
     /// The job types that the handler dispatches to. It is empty for any other handler.
@@ -57,6 +59,7 @@ impl Capsule {
             concurrency: 10,
             location: Location::Local,
             holds_spares: false,
+            can_revoke: Arc::default(),
             availability: Availability::default(),
             handler: Arc::new(handler),
             jobs: Kinds::default(),
@@ -82,6 +85,13 @@ impl Capsule {
     #[doc(hidden)]
     pub fn holds_spares(mut self, holds_spares: bool) -> Self {
         self.holds_spares = holds_spares;
+        self
+    }
+
+    /// Supplies the flag that shows whether the handler can take spares back from a blocked process. For `vtq start`.
+    #[doc(hidden)]
+    pub fn can_revoke(mut self, can_revoke: Arc<AtomicBool>) -> Self {
+        self.can_revoke = can_revoke;
         self
     }
 

@@ -64,6 +64,8 @@ pub(super) struct Job<'a> {
     pub(super) headers: Option<&'a str>,
     #[serde(flatten)]
     pub(super) limit: Option<Limit>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) revocable: bool,
     /// Only in protocol 1. Later, the payload follows the frame, and needs no escaping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) payload: Option<&'a str>,

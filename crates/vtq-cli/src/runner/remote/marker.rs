@@ -8,6 +8,9 @@ use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 
+/// The offset of the word in which the worker stores the last revoked call. It is beyond the words of the pools.
+const REVOKED_AT: u64 = 1 << 20;
+
 #[derive(Debug)]
 pub(super) struct Marker(File);
 
@@ -22,6 +25,11 @@ impl Marker {
         // This differs from the process ID if /proc belongs to another namespace.
         let pid = std::fs::read_link("/proc/self").ok()?;
         Some(format!("/proc/{}/fd/{}", pid.display(), self.0.as_raw_fd()))
+    }
+
+    /// Forbids the start of the revocable jobs up to this call. Returns whether that is stored.
+    pub(super) fn revoke(&self, id: u64) -> bool {
+        self.0.write_all_at(&id.to_le_bytes(), REVOKED_AT).is_ok()
     }
 
     /// Returns a call's ID for each of the first `count` words, and whether that call is on the stack.

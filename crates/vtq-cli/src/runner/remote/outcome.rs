@@ -80,6 +80,7 @@ impl Attempt {
             enqueued_at: self.enqueued_at,
             headers: self.headers.as_deref().map(RawValue::get),
             limit: None,
+            revocable: false,
             payload: None,
         }
     }
@@ -159,7 +160,11 @@ impl Remote {
         for _ in 0..3 {
             let sending = self.dispatch_later(target, |process, id| {
                 let work = Work::Hooks { limit: HOOK_TIMEOUT + self.0.grace, started_at: None };
-                let sent = Sent::new(process, id, Call { work, company: Company::Shared, limit: None });
+                let sent = Sent::new(
+                    process,
+                    id,
+                    Call { work, company: Company::Shared, limit: None, is_revocable: false },
+                );
                 let job_id =
                     origin.as_ref().filter(|origin| origin.process == process.id).map(|origin| origin.job_id);
                 let frame = Outbound::Outcome(Recorded { job: attempt.frame(id), job_id, outcome, error });

@@ -1,6 +1,7 @@
 //! The handler of a worker pool whose jobs run in other processes.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -77,6 +78,10 @@ impl Pool {
 
     pub(in crate::runner) fn holds_spares(&self) -> bool {
         self.limit.is_some()
+    }
+
+    pub(in crate::runner) fn can_revoke(&self) -> Arc<AtomicBool> {
+        self.remote.0.can_revoke.clone()
     }
 
     /// The queues and patterns for which the application defines jobs.
@@ -163,12 +168,14 @@ impl Pool {
             Role::Extra if process.job_ct > 0 => Company::Earlier,
             _ => Company::None,
         };
-        let call = Call { work: Work::Job(context.clone()), company, limit };
+        let is_revocable = self.limit.is_some_and(|limit| process.is_next_revocable(limit));
+        let call = Call { work: Work::Job(context.clone()), company, limit, is_revocable };
         let attempt = Arc::new(Attempt::new(message, kind.unwrap_or_default(), context));
         let sent = may_know_kind.then(|| {
             let (sent, is_inline) = (Sent::new(process, id, call), self.remote.0.protocol == 1);
             let (mut job, payload) = (attempt.frame(id), Some(attempt.payload.get()));
             (job.limit, job.payload) = (limit, payload.filter(|_| is_inline));
+            job.revocable = is_revocable;
             process.writer.send_with(&Outbound::Job(job), payload.filter(|_| !is_inline));
             process.job_ct += 1;
             if Some(process.job_ct) == self.max_jobs {

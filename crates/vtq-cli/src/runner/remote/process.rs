@@ -24,6 +24,8 @@ const OUTCOME_WAIT: Duration = Duration::from_secs(2);
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 /// How long a spare may wait for a slot before it returns to its queue.
 const SPARE_LIMIT: Duration = Duration::from_secs(1);
+/// A process looks for a revocation at least every 10 ms while it starts jobs.
+const REVOCATION_DELAY: Duration = Duration::from_millis(50);
 
 /// The kinds that a process has declared, for each queue or pattern.
 pub(super) type Kinds = Arc<[(QueuePattern, Vec<String>)]>;
@@ -61,6 +63,8 @@ pub(super) struct Call {
     pub(super) company: Company,
     /// Set for a job that the process may hold as a spare.
     pub(super) limit: Option<Limit>,
+    /// Whether the worker can take the job back without an answer from the process.
+    pub(super) is_revocable: bool,
 }
 
 #[derive(Debug)]
@@ -192,6 +196,8 @@ pub(super) struct Process {
     /// In protocol 1, a handler starts when it is sent, and the process answers no pings.
     is_legacy: bool,
     calls: HashMap<u64, InFlight>,
+    /// The number of jobs in flight for each pool that has spares.
+    job_cts: Vec<usize>,
     last_call: u64,
     link: Arc<Link>,
     is_frozen: bool,
@@ -201,6 +207,9 @@ pub(super) struct Process {
     /// The call that the marker shows on the stack.
     on_stack: Option<u64>,
     marker_read_at: Instant,
+    pub(super) allows_revocation: bool,
+    /// The last revoked call, and the time from which the process starts no such job.
+    revocation: Option<(u64, Instant)>,
 }
 
 impl Process {
@@ -231,6 +240,7 @@ impl Process {
             pulse: Pulse::new(now),
             is_legacy: protocol == 1,
             calls: HashMap::new(),
+            job_cts: Vec::new(),
             last_call: 0,
             link: Arc::default(),
             is_frozen: false,
@@ -238,6 +248,8 @@ impl Process {
             unmarked: vec![VecDeque::new()],
             on_stack: None,
             marker_read_at: now,
+            allows_revocation: false,
+            revocation: None,
         }
     }
 
@@ -321,6 +333,10 @@ impl Process {
             id,
             InFlight { call, recall_at, reply, runs_on, doubt, slice: Duration::ZERO, is_reported },
         );
+        if let Some(pool) = pool {
+            self.job_cts.resize(self.job_cts.len().max(pool + 1), 0);
+            self.job_cts[pool] += 1;
+        }
         self.last_call = id;
         if self.is_legacy {
             self.start(id, RunsOn::Thread, now);
@@ -362,11 +378,43 @@ impl Process {
 
     /// Asks for the spares that have waited too long, or for all of them if the worker is stopping.
     pub(super) fn recall_spares(&mut self, now: Instant, is_stopping: bool) {
+        if let Some((last, _)) = self.revocation.take_if(|(_, at)| now >= *at) {
+            self.take_back_revoked(last, now);
+        }
+        let mut has_revocable = false;
         for (id, call) in &mut self.calls {
             if call.recall_at.take_if(|at| is_stopping || now >= *at).is_some() && !call.has_started() {
                 self.writer.send(&Outbound::Cancel { id: *id, cause: "recall" });
+                has_revocable |= call.call.is_revocable;
             }
         }
+        // A blocked process answers no recall.
+        if has_revocable && self.marker.as_ref().is_some_and(|marker| marker.revoke(self.last_call)) {
+            self.revocation = Some((self.last_call, Instant::now() + REVOCATION_DELAY));
+        }
+    }
+
+    /// Returns whether the next job of a pool would be more than one spare for each slot.
+    pub(super) fn is_next_revocable(&self, limit: Limit) -> bool {
+        self.allows_revocation && self.job_cts.get(limit.pool).is_some_and(|count| *count >= 2 * limit.slots)
+    }
+
+    fn take_back_revoked(&mut self, last: u64, now: Instant) {
+        self.read_marker(now);
+        let revoked = self
+            .calls
+            .iter()
+            .filter(|(id, call)| **id <= last && call.call.is_revocable && !call.has_started());
+        let ids: Vec<u64> = revoked.map(|(id, _)| *id).collect();
+        ids.into_iter().for_each(|id| self.take_back(id));
+    }
+
+    fn remove_call(&mut self, id: u64) -> Option<InFlight> {
+        let removed = self.calls.remove(&id)?;
+        if let Some(limit) = removed.call.limit {
+            self.job_cts[limit.pool] -= 1;
+        }
+        Some(removed)
     }
 
     /// Asks the process to stop a job.
@@ -386,7 +434,7 @@ impl Process {
 
     /// Ends the call of a spare that the process will not start.
     pub(super) fn take_back(&mut self, id: u64) {
-        if let Some(call) = self.calls.remove(&id) {
+        if let Some(call) = self.remove_call(id) {
             let _ = call.reply.send(Reply::Returned);
         }
     }
@@ -410,7 +458,7 @@ impl Process {
 
     /// Passes on a result. Returns whether the call was in flight.
     pub(super) fn finish(&mut self, id: u64, line: &[u8]) -> bool {
-        let Some(call) = self.calls.remove(&id) else { return false };
+        let Some(call) = self.remove_call(id) else { return false };
         call.job().into_iter().for_each(|job| job.set_blame(None));
         // This fails if nothing waits for a hook any more.
         let _ = call.reply.send(Reply::Result(line.to_vec(), self.link.clone()));
@@ -505,7 +553,7 @@ impl Process {
         let is_waiting = |call: &InFlight| !call.is_stuck(now) && !self.can_finish(call, now);
         let ids: Vec<u64> =
             self.calls.iter().filter(|(_, call)| is_waiting(call)).map(|(id, _)| *id).collect();
-        ids.iter().filter_map(|id| self.calls.remove(id)).for_each(|call| call.end(end, now));
+        ids.iter().filter_map(|id| self.remove_call(*id)).for_each(|call| call.end(end, now));
     }
 }
 

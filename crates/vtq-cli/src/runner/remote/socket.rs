@@ -17,6 +17,8 @@ use tokio::task::{JoinHandle, yield_now};
 
 /// The size of one read, in bytes.
 const READ_SIZE: usize = 64 * 1024;
+/// The writer keeps buffers up to this size, because growing a new one copies its frames several times.
+const KEPT_SIZE: usize = 1024 * 1024;
 
 type Socket = Arc<AsyncFd<Descriptor>>;
 
@@ -165,19 +167,23 @@ impl Pending {
 }
 
 async fn write_frames(socket: Socket, pending: Arc<Pending>) {
+    let mut bytes = Vec::new();
     loop {
         pending.changed.notified().await;
         // Let the other slots queue their frames, so that one system call sends them all.
         yield_now().await;
-        let (bytes, is_last) = {
-            let (bytes, is_closed) = &mut *pending.lock();
-            (std::mem::take(bytes), *is_closed)
+        let is_last = {
+            let (queued, is_closed) = &mut *pending.lock();
+            std::mem::swap(queued, &mut bytes);
+            *is_closed
         };
         if write_all(&socket, &bytes).await.is_err() || is_last {
             pending.lock().1 = true;
             let _ = shutdown(socket.as_raw_fd(), Shutdown::Write);
             return;
         }
+        bytes.clear();
+        bytes.shrink_to(KEPT_SIZE);
     }
 }
 

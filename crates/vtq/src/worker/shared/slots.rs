@@ -1,6 +1,7 @@
 //! A worker pool's slots, the messages that wait for them, and the prefetch size.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,8 @@ use crate::worker::shared::permits::Permits;
 /// that poll the queue. Slow handlers get no prefetch, so that waiting messages stay visible to other workers.
 const PREFETCH: Duration = Duration::from_millis(30);
 const MAX_PREFETCHED: usize = 1000;
+/// The most spares for each slot, if they can be revoked. Otherwise it is one.
+const SPARES_PER_SLOT: usize = 8;
 /// How many outcomes may wait to be recorded before fetching pauses.
 const MAX_UNSETTLED: usize = 2000;
 
@@ -34,6 +37,8 @@ pub(crate) struct Slots {
     pub(crate) location: Location,
     /// Whether some prefetched messages may be passed to the handler, which starts them as its slots become free.
     pub(crate) holds_spares: bool,
+    /// Whether the handler can take spares back from a blocked process.
+    pub(crate) can_revoke: Arc<AtomicBool>,
     pub(crate) availability: Availability,
     pub(crate) handler: Arc<dyn AnyHandler>,
     /// The permits that the pool shares with the engines of other shards, if there are any.
@@ -100,6 +105,7 @@ impl Slots {
             concurrency,
             location: Location::Local,
             holds_spares: false,
+            can_revoke: Arc::default(),
             availability: Availability::default(),
             handler,
             permits: None,
@@ -178,7 +184,13 @@ impl Slots {
             return false;
         }
         state.measure();
-        state.running - self.concurrency < state.max_spares.min(self.concurrency)
+        let mut limit = state.max_spares.min(self.concurrency);
+        if self.can_revoke.load(Ordering::Relaxed) {
+            // Most prefetched messages must stay here, because a read follows when half of them are gone.
+            limit =
+                limit.max((state.max_spares.min(MAX_PREFETCHED) / 4).min(SPARES_PER_SLOT * self.concurrency));
+        }
+        state.running - self.concurrency < limit
     }
 
     /// With shards, waits for a permit to run. Also returns whether it may be time to fetch more.
@@ -294,6 +306,22 @@ mod tests {
         assert_eq!([taken(true, 2, |_| {}), taken(true, 30, |_| {})], [6, 8]);
         assert_eq!(taken(true, 30, |message| message.is_suspect = true), 5);
         assert_eq!(taken(true, 30, |message| message.max_attempts = 1), 5);
+    }
+
+    #[test]
+    fn very_fast_handlers_get_more_spares_only_if_those_can_be_revoked() {
+        for (can_revoke, max_spares, spare_ct) in
+            [(false, 900, 4), (true, 12, 4), (true, 40, 10), (true, 900, 32)]
+        {
+            let mut slots = slots(0.0);
+            slots.holds_spares = true;
+            slots.can_revoke.store(can_revoke, Ordering::Relaxed);
+            lock(&slots.state).max_spares = max_spares;
+            let messages = (0..100).map(|id| Message::example(id, chrono::Utc::now(), 0));
+            slots.accept(messages.map(|message| Delivery::new(AttemptRecord::default(), message)));
+
+            assert_eq!(std::iter::from_fn(|| slots.take_slot()).count(), 4 + spare_ct);
+        }
     }
 
     #[test]

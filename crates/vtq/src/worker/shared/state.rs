@@ -123,6 +123,7 @@ impl Shared {
             let mut pool = Slots::new(capsule.concurrency, capsule.handler);
             (pool.allowed, pool.location) = (capsule.allowed, capsule.location);
             pool.holds_spares = capsule.holds_spares;
+            pool.can_revoke = capsule.can_revoke;
             pool.availability = capsule.availability;
             for (rank, entry) in capsule.queues.iter().enumerate() {
                 let pattern: QueuePattern = entry.parse()?;
