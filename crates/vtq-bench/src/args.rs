@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
 
-use crate::child::ChildArgs;
 use crate::peer::Peer;
 
 /// Runs workloads on vtq and on its peers, on a PostgreSQL of its own, and writes a page of ratios.
@@ -75,36 +74,19 @@ pub(crate) enum Workload {
     FirstCalls,
     /// The relations of a new queue
     Relations,
-    /// One worker process, handlers of 1 ms, 4 to 512 slots
-    Concurrency,
-    /// Server CPU at a steady 800 messages/s
-    Steady,
-    /// 1, 2, 4 and 8 worker processes on one queue
-    Processes,
-    /// PGMQ's functions on vtq, beside PGMQ and beside vtq's own
-    Pgmq,
     /// The worker, `vtq.read` and `pgmq.read` under an old snapshot, and without one
     Long,
     /// A read of one message behind a million that are not due
     Read,
     /// From commit to handler, idle and at 10 to 10,000 messages/s
     Pickup,
-    /// Many small groups, and a huge one beside them
-    Groups,
     /// A batch of a million members with 16 workers: its rate, its status and its follow-up
     Batch,
-    /// `metrics_all` of a full queue
-    Metrics,
-    /// Memory of a worker process while a million messages wait
-    Memory,
 }
 
 /// What the benchmark starts itself as.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Consumes until standard input ends; the benchmark starts it
-    #[command(hide = true)]
-    Child(ChildArgs),
     /// Writes this line for each line of standard input, as a handler for `vtq start --pipe`
     #[command(hide = true)]
     Reply { line: String },
@@ -134,14 +116,6 @@ impl Args {
     /// How many messages make a backlog.
     pub(crate) fn backlog(&self) -> u32 {
         self.backlog.unwrap_or(if self.quick { 20_000 } else { 1_000_000 })
-    }
-
-    /// A series of cases; a quick run takes its ends.
-    pub(crate) fn series<T: Copy>(&self, all: &[T]) -> Vec<T> {
-        match all {
-            [first, .., last] if self.quick => vec![*first, *last],
-            _ => all.to_vec(),
-        }
     }
 
     /// Whether this peer was asked for.

@@ -17,8 +17,6 @@ impl Backlog {
             Self::Nothing => "no backlog",
             Self::Delayed => "delayed",
             Self::FailedOnce => "failed once",
-            Self::Ready => "ready",
-            Self::InFlight => "in flight",
         }
     }
 

@@ -7,7 +7,6 @@ use std::future::Future;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio_postgres::types::Json;
 use tokio_postgres::{Client, Row, Statement};
@@ -110,17 +109,9 @@ async fn poll<V: Verbs>(mut verbs: V, consume: &Consume, maintains: bool) -> Res
             continue;
         }
         let leases: Vec<(i64, i32)> = batch.iter().map(|taken| (taken.id, taken.read_ct)).collect();
-        handle(batch, consume).await;
-        verbs.settle(&leases).await?;
-    }
-}
-
-async fn handle(batch: Vec<Taken>, consume: &Consume) {
-    if consume.handler.is_instant() {
         for taken in batch {
             consume.handler.handle(taken.body).await;
         }
-    } else {
-        join_all(batch.into_iter().map(|taken| consume.handler.handle(taken.body))).await;
+        verbs.settle(&leases).await?;
     }
 }

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -17,8 +16,6 @@ use crate::tally::Tally;
 /// Unthrottled producers pause above this backlog, so that it cannot grow without bound.
 const MAX_WAITING: i64 = 5000;
 
-const FILL_BATCH: usize = 1000;
-
 /// The tasks of a measurement, and the token that stops them.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
@@ -26,8 +23,6 @@ pub(crate) struct Load {
     pub(crate) stop: CancellationToken,
     /// Messages that were sent or are being sent.
     sent: Arc<AtomicI64>,
-    /// Whether producers that send flat out are to pause.
-    pub(crate) is_paused: watch::Sender<bool>,
 }
 
 impl Load {
@@ -36,21 +31,11 @@ impl Load {
         self.tasks.spawn(peer.consume(consume));
     }
 
-    /// Adds a task that runs until the load stops.
-    pub(crate) fn add(&mut self, work: impl Future<Output = Result<()>> + Send + 'static) {
-        self.tasks.spawn(work);
-    }
-
     /// Adds a producer that sends batch after batch, as long as not too many wait.
     pub(crate) fn flat_out(&mut self, producer: Producer, batch: usize, tally: Arc<Tally>) {
         let (stop, sent) = (self.stop.clone(), self.sent.clone());
-        let mut is_paused = self.is_paused.subscribe();
         self.tasks.spawn(async move {
             while !stop.is_cancelled() {
-                if *is_paused.borrow_and_update() {
-                    stop.run_until_cancelled(is_paused.changed()).await;
-                    continue;
-                }
                 let handled = i64::try_from(tally.handled())?;
                 if sent.load(Ordering::Relaxed) - handled > MAX_WAITING {
                     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -73,15 +58,6 @@ impl Load {
             }
             Ok(())
         });
-    }
-
-    /// Sends `count` messages, and waits for it.
-    pub(crate) async fn fill(&self, producer: &Producer, count: usize) -> Result<()> {
-        for batch in batches(count, FILL_BATCH) {
-            let first = self.sent.fetch_add(i64::try_from(batch)?, Ordering::Relaxed);
-            producer.send(Body::batch(first, batch)).await?;
-        }
-        Ok(())
     }
 
     /// Adds a producer that sends a batch at each tick of a clock, and catches up when it was late.

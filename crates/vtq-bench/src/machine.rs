@@ -35,6 +35,6 @@ fn memory_gib() -> Result<u64> {
 }
 
 /// Reads a size from a file of `/proc` with lines such as `MemTotal:  8000 kB`.
-pub(crate) fn kib(text: &str, label: &str) -> Option<u64> {
+fn kib(text: &str, label: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
 }

@@ -10,7 +10,6 @@
 mod args;
 mod backlog;
 mod body;
-mod child;
 mod client_loop;
 mod cluster;
 mod connect;
@@ -28,7 +27,6 @@ mod sql_worker;
 mod table;
 mod tally;
 mod terms;
-mod timer;
 mod workload;
 
 use std::io::Write;
@@ -42,7 +40,6 @@ use crate::args::{Args, Command};
 async fn main() -> ExitCode {
     let args = Args::parse();
     let done = match &args.command {
-        Some(Command::Child(child)) => child::run(child).await,
         Some(Command::Reply { line }) => pipe::reply(line),
         None => page::run(args).await,
     };

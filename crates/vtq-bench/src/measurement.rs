@@ -13,22 +13,18 @@ pub(crate) enum Metric {
     CpuPerMessage,
     WalPerMessage,
     CpuPercent,
-    /// Server CPU less what the same sends took without a consumer.
-    CpuWithoutSends,
     P50,
     P99,
     TableBytes,
-    Memory,
     Time,
     Notifies,
-    EmptyAnswers,
     Relations,
 }
 
 impl Metric {
     /// Whether its values are whole numbers.
     pub(crate) fn is_count(self) -> bool {
-        matches!(self, Self::Notifies | Self::EmptyAnswers | Self::Relations)
+        matches!(self, Self::Notifies | Self::Relations)
     }
 
     /// The head of its column, with the unit.
@@ -38,14 +34,11 @@ impl Metric {
             Self::CpuPerMessage => "server CPU, µs/message",
             Self::WalPerMessage => "WAL, bytes/message",
             Self::CpuPercent => "server CPU, % of a core",
-            Self::CpuWithoutSends => "CPU excluding sends, % of a core",
             Self::P50 => "p50, ms",
             Self::P99 => "p99, ms",
             Self::TableBytes => "table, MB",
-            Self::Memory => "memory, MB",
             Self::Time => "time, ms",
             Self::Notifies => "NOTIFYs",
-            Self::EmptyAnswers => "empty reads",
             Self::Relations => "relations",
         }
     }
@@ -77,11 +70,6 @@ pub(crate) struct Measurements {
 impl Measurements {
     pub(crate) fn new(run: u32) -> Self {
         Self { run, all: Vec::new() }
-    }
-
-    /// Which run it is, from 1 on.
-    pub(crate) fn run(&self) -> u32 {
-        self.run
     }
 
     pub(crate) fn add(&mut self, case: impl Into<String>, who: impl Into<Who>, values: Vec<(Metric, f64)>) {

@@ -1,14 +1,14 @@
 //! A fresh database with a peer in it, and producers and consumers at work there.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use crate::cluster::{Bench, connect};
 use crate::load::Load;
 use crate::measurement::Metric;
-use crate::meter::{Meter, Reading, cpu_seconds};
+use crate::meter::{Meter, Reading};
 use crate::peer::{Consume, OnAck, Peer};
 use crate::tally::{Handler, Tally};
 pub(crate) use crate::terms::ConsumerConfig;
@@ -43,8 +43,8 @@ impl<'a> Scenario<'a> {
     }
 
     /// Creates a handler that counts into this scenario's tally.
-    pub(crate) fn handler(&self, takes: Duration) -> Handler {
-        Handler::new(self.tally.clone(), takes)
+    pub(crate) fn handler(&self) -> Handler {
+        Handler::new(self.tally.clone())
     }
 
     /// Adds a consumer.
@@ -68,36 +68,17 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
-    /// Puts messages into the queue before anything is measured.
-    pub(crate) async fn fill(&self, count: usize) -> Result<()> {
-        self.load.fill(&self.peer.producer(&self.url).await?, count).await
-    }
-
     /// Waits for the first message, warms up, and measures the `span` that follows.
     pub(crate) async fn measure(&mut self, span: Duration) -> Result<Reading> {
-        self.measure_most(span, u64::MAX).await
-    }
-
-    /// As [`measure`](Self::measure), but ends early once `most` messages have been handled: all that there are.
-    pub(crate) async fn measure_most(&mut self, span: Duration, most: u64) -> Result<Reading> {
         let tally = self.tally.clone();
         self.load.work_until(STALL_LIMIT, || tally.handled() > 0).await?;
         self.load.work((span / 4).min(MAX_WARM_UP)).await?;
         let meter = Meter::start(self.bench.postmaster()?, &self.bench.admin, &self.tally).await?;
         let before = self.tally.handled();
-        self.load.work_until(span, || tally.handled() >= most).await?;
-        // A shared disk can stall for the whole of a short measurement, so extend it until a message is handled.
-        self.load.work_until(STALL_LIMIT, || tally.handled() > before || tally.handled() >= most).await?;
-        meter.stop(&self.bench.admin, &self.tally).await
-    }
-
-    /// Measures server CPU in percent of one core, even if no message is handled.
-    pub(crate) async fn cpu_percent(&mut self, span: Duration) -> Result<f64> {
-        self.load.work(span / 4).await?;
-        let (started, before) = (Instant::now(), cpu_seconds(self.bench.postmaster()?)?);
         self.load.work(span).await?;
-        let used = cpu_seconds(self.bench.postmaster()?)? - before;
-        Ok(used * 100.0 / started.elapsed().as_secs_f64())
+        // A shared disk can stall for the whole of a short measurement, so extend it until a message is handled.
+        self.load.work_until(STALL_LIMIT, || tally.handled() > before).await?;
+        meter.stop(&self.bench.admin, &self.tally).await
     }
 
     /// The latencies since the measurement began.

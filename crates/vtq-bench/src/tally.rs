@@ -9,7 +9,6 @@ use vtq_dev::measure::Durations;
 pub(crate) use vtq_dev::measure::histogram;
 
 use crate::body::{Body, now_us};
-use crate::timer;
 
 /// Counts what is handled.
 #[derive(Debug, Default)]
@@ -24,7 +23,7 @@ impl Tally {
         self.handled.load(Ordering::Relaxed)
     }
 
-    /// Counts what another process has handled.
+    /// Counts messages that pass through no handler.
     pub(crate) fn add(&self, count: u64) {
         self.handled.fetch_add(count, Ordering::Relaxed);
     }
@@ -50,24 +49,23 @@ impl Tally {
 
 type Hook = dyn Fn(&Body) + Send + Sync;
 
-/// The handler for all peers. It counts the message and sleeps for a fixed time.
+/// The handler for all peers. It counts the message.
 #[derive(Clone)]
 pub(crate) struct Handler {
     tally: Arc<Tally>,
-    takes: Duration,
     hook: Option<Arc<Hook>>,
 }
 
 /// Graphile Worker asks for this of what its jobs share.
 impl fmt::Debug for Handler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handler").field("takes", &self.takes).finish_non_exhaustive()
+        f.debug_struct("Handler").finish_non_exhaustive()
     }
 }
 
 impl Handler {
-    pub(crate) fn new(tally: Arc<Tally>, takes: Duration) -> Self {
-        Self { tally, takes, hook: None }
+    pub(crate) fn new(tally: Arc<Tally>) -> Self {
+        Self { tally, hook: None }
     }
 
     /// Also calls `hook` at the start of each run.
@@ -82,14 +80,6 @@ impl Handler {
             hook(&body);
         }
         self.tally.count(&body);
-        if !self.takes.is_zero() {
-            timer::sleep(self.takes).await;
-        }
-    }
-
-    /// Whether handling takes any time; if not, a batch need not be spread over tasks.
-    pub(crate) fn is_instant(&self) -> bool {
-        self.takes.is_zero()
     }
 }
 
@@ -103,7 +93,7 @@ mod tests {
         let mut body = Body::new(0);
         body.at -= 250_000;
 
-        Handler::new(tally.clone(), Duration::ZERO).handle(body).await;
+        Handler::new(tally.clone()).handle(body).await;
 
         assert_eq!(tally.handled(), 1);
         assert!(tally.latency_ms(0.99).is_some_and(|ms| (249.0..2000.0).contains(&ms)));

@@ -49,8 +49,4 @@ pub(crate) enum Backlog {
     Delayed,
     /// Read, and failed with a day to wait.
     FailedOnce,
-    /// Sent, and due.
-    Ready,
-    /// Read, with hours to go.
-    InFlight,
 }

@@ -52,13 +52,6 @@ pub(super) async fn install_on_vtq(url: &str) -> Result<()> {
 pub(super) fn fill(backlog: Backlog) -> Option<&'static [&'static str]> {
     match backlog {
         Backlog::Nothing => Some(&[]),
-        Backlog::Ready => Some(&["SELECT count(*) FROM pgmq.send_batch('bench', ARRAY( \
-            SELECT jsonb_build_object('at', 0, 'n', n, 'pad', repeat('x', 165)) FROM generate_series(1, :count) AS n))"]),
-        Backlog::InFlight => Some(&[
-            "SELECT count(*) FROM pgmq.send_batch('bench', ARRAY( \
-            SELECT jsonb_build_object('at', 0, 'n', n, 'pad', repeat('x', 165)) FROM generate_series(1, :count) AS n))",
-            "SELECT count(*) FROM pgmq.read('bench', 36000, :count)",
-        ]),
         Backlog::Delayed => Some(&["SELECT count(*) FROM pgmq.send_batch('bench', ARRAY( \
             SELECT jsonb_build_object('at', 0, 'n', n, 'pad', repeat('x', 165)) FROM generate_series(1, :count) AS n), \
             86400)"]),

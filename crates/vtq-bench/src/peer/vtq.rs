@@ -102,13 +102,6 @@ pub(super) async fn maintain(client: &Client) -> Result<()> {
 pub(super) fn fill(backlog: Backlog) -> Option<&'static [&'static str]> {
     match backlog {
         Backlog::Nothing => Some(&[]),
-        Backlog::Ready => Some(&["SELECT count(*) FROM vtq.send_batch('bench', ARRAY( \
-            SELECT jsonb_build_object('at', 0, 'n', n, 'pad', repeat('x', 165)) FROM generate_series(1, :count) AS n))"]),
-        Backlog::InFlight => Some(&[
-            "SELECT count(*) FROM vtq.send_batch('bench', ARRAY( \
-            SELECT jsonb_build_object('at', 0, 'n', n, 'pad', repeat('x', 165)) FROM generate_series(1, :count) AS n))",
-            "SELECT count(*) FROM vtq.read('bench', '10 h', :count)",
-        ]),
         Backlog::Delayed => Some(&["SELECT count(*) FROM vtq.send_batch('bench', ARRAY( \
             SELECT jsonb_build_object('at', 0, 'n', n, 'pad', repeat('x', 165)) FROM generate_series(1, :count) AS n), \
             delay => '1 day')"]),

@@ -73,7 +73,7 @@ pub(super) async fn measure(bench: &Bench, args: &Args, measurements: &mut Measu
 
 /// Runs the load with one reader, measures `span` after a warm-up, and leaves the queue empty.
 async fn turn(mut scenario: Scenario<'_>, args: &Args, span: Duration) -> Result<Vec<(Metric, f64)>> {
-    scenario.consume(CONSUMER, scenario.handler(Duration::ZERO));
+    scenario.consume(CONSUMER, scenario.handler());
     let mut producers = Load::default();
     for _ in 0..PRODUCERS {
         producers.steadily(scenario.peer.producer(&scenario.url).await?, every(args), batch(args), |_, _| {});

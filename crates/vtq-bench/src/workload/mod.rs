@@ -1,22 +1,15 @@
 //! The workloads: each measures some peers once, and says what to compare.
 
 mod batch;
-mod concurrency;
 mod drain;
 mod first_calls;
-mod groups;
 mod http;
 mod long;
-mod memory;
-mod metrics;
 mod percentiles;
-mod pgmq;
 mod pickup;
-mod processes;
 mod read;
 mod relations;
 mod sends;
-mod steady;
 mod throughput;
 
 use anyhow::{Context, Result};
@@ -37,17 +30,10 @@ impl Workload {
             Self::Drain => drain::section(args),
             Self::FirstCalls => first_calls::section(args),
             Self::Relations => relations::section(args),
-            Self::Concurrency => concurrency::section(args),
-            Self::Steady => steady::section(args),
-            Self::Processes => processes::section(args),
-            Self::Pgmq => pgmq::section(args),
             Self::Long => long::section(args),
             Self::Read => read::section(args),
             Self::Pickup => pickup::section(args),
             Self::Batch => batch::section(args),
-            Self::Groups => groups::section(args),
-            Self::Metrics => metrics::section(args),
-            Self::Memory => memory::section(args),
         }
     }
 
@@ -59,17 +45,10 @@ impl Workload {
             Self::Drain => drain::measure(bench, args, measurements).await,
             Self::FirstCalls => first_calls::measure(bench, args, measurements).await,
             Self::Relations => relations::measure(bench, args, measurements).await,
-            Self::Concurrency => concurrency::measure(bench, args, measurements).await,
-            Self::Steady => steady::measure(bench, args, measurements).await,
-            Self::Processes => processes::measure(bench, args, measurements).await,
-            Self::Pgmq => pgmq::measure(bench, args, measurements).await,
             Self::Long => long::measure(bench, args, measurements).await,
             Self::Read => read::measure(bench, args, measurements).await,
             Self::Pickup => pickup::measure(bench, args, measurements).await,
             Self::Batch => batch::measure(bench, args, measurements).await,
-            Self::Groups => groups::measure(bench, args, measurements).await,
-            Self::Metrics => metrics::measure(bench, args, measurements).await,
-            Self::Memory => memory::measure(bench, args, measurements).await,
         }
     }
 

@@ -91,7 +91,7 @@ async fn pick_up(
     let mut scenario = Scenario::fresh(bench, peer, OnAck::Delete).await?;
     let (committed, started) = (Times::default(), Times::default());
     let starts = started.clone();
-    let handler = scenario.handler(Duration::ZERO).on_start(move |body: &Body| {
+    let handler = scenario.handler().on_start(move |body: &Body| {
         lock(&starts).insert(body.n, now_us());
     });
     scenario.consume(CONSUMER, handler);

@@ -1,7 +1,5 @@
 //! Send, handle and ack, flat out.
 
-use std::time::Duration;
-
 use anyhow::Result;
 
 use crate::args::Args;
@@ -80,7 +78,7 @@ async fn flat_out(bench: &Bench, args: &Args, peer: Peer, on_ack: OnAck) -> Resu
     let concurrency = if peer == Peer::VtqWorker { VTQ_SLOTS } else { SLOTS };
     let config =
         ConsumerConfig { pollers: args.pollers.into(), batch: BATCH, concurrency, long_polls: false };
-    scenario.consume(config, scenario.handler(Duration::ZERO));
+    scenario.consume(config, scenario.handler());
     let reading = scenario.measure(args.span()).await?;
     scenario.end().await?;
     Ok(reading.values())
