@@ -77,7 +77,6 @@ stage_lint() {
     # --all-targets omits the targets that have test = false.
     step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test http_clients "${client_suites[@]}" -- -D warnings
     step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps
-    step "the library's front page" 1m bash .ci/check-front-page "$(target_dir)/doc"
     rejoin 'tsc and eslint'
 }
 

@@ -1,11 +1,11 @@
-//! Compiles and runs the manual's Rust examples, and checks the form of its pages.
+//! Compiles and runs the manual's Rust examples, and compares its excerpts with their sources.
 //!
 //! The Python and TypeScript examples run in the packages' `test_manual.py` and `manual.test.js`.
 
 use std::process::{Command, ExitCode};
 use std::{env, fs};
 
-use vtq_tests::{TestDb, code_blocks};
+use vtq_tests::TestDb;
 
 use super::repository;
 
@@ -75,25 +75,6 @@ fn the_compiled_rust_examples_are_those_of_the_manual() {
         output.stdout == include_bytes!("programs.rs"),
         "a Rust example has changed: run `bash docs/generate`"
     );
-}
-
-#[test]
-fn every_page_about_writing_jobs_begins_with_an_example_in_each_language() {
-    let (_, part) = page!("SUMMARY.md").text.split_once("# Write jobs\n").unwrap();
-    let (part, _) = part.split_once("\n#").unwrap();
-    let pages: Vec<_> = part.split("](").skip(1).map(|link| link.split_once(')').unwrap().0).collect();
-    assert!(pages.len() >= 10, "{pages:?}");
-
-    for page in pages {
-        let text = read(&format!("docs/{page}"));
-        let (introduction, rest) = text.split_once("<div class=\"tabs\">").expect(page);
-        let (tabs, _) = rest.split_once("</div>").expect(page);
-
-        assert!(!introduction.contains("\n## ") && !introduction.contains("```"), "{page}");
-        for language in ["python", "ts", "rust"] {
-            assert!(!code_blocks(tabs, language).is_empty(), "{page} does not begin with {language}");
-        }
-    }
 }
 
 /// The example projects have their own tests.

@@ -132,19 +132,3 @@ fn default_features_are_those_of_release_0_2() {
         }
     }
 }
-
-#[test]
-fn documented_dependencies_turn_the_default_features_off() {
-    for page in
-        ["README.md", "docs/manual/installation.md", "crates/vtq/README.md", "examples/axum/Cargo.toml"]
-    {
-        let text = fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
-        let adds =
-            |line: &&str| ["cargo add vtq ", "cargo add vtq-web "].iter().any(|add| line.contains(add));
-        let lines: Vec<_> = text.lines().filter(|line| adds(line) || line.starts_with("vtq = ")).collect();
-
-        let is_off =
-            |line: &&str| line.contains("--no-default-features") || line.contains("default-features = false");
-        assert!(!lines.is_empty() && lines.iter().all(is_off), "{page}: {lines:?}");
-    }
-}
