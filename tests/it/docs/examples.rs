@@ -19,7 +19,7 @@ type Program = (&'static str, fn() -> ExitCode);
     reason = "the examples print, and define more than they call"
 )]
 mod programs {
-    include!("programs.rs");
+    include!(concat!(env!("OUT_DIR"), "/programs.rs"));
 }
 
 /// Tells a process of this test binary to run a page's programs.
@@ -64,17 +64,6 @@ fn run(page: &str, db: &TestDb) {
     let (shown, _) = text.split_once("```text output\n").unwrap().1.split_once("```").unwrap();
     assert!(output.status.success(), "{page}.md has failed:\n{stdout}{stderr}");
     assert_eq!(stdout.matches(shown).count(), 1, "{page}.md must print this once:\n{shown}\n{stdout}");
-}
-
-#[test]
-fn the_compiled_rust_examples_are_those_of_the_manual() {
-    let output = Command::new("bash").arg(repository().join("docs/extract-rust")).output().unwrap();
-
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert!(
-        output.stdout == include_bytes!("programs.rs"),
-        "a Rust example has changed: run `bash docs/generate`"
-    );
 }
 
 /// The example projects have their own tests.
