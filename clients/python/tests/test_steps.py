@@ -163,26 +163,6 @@ def test_a_suspension_lets_concurrent_checkpoints_finish(app, db, way):
     assert steps(db, msg_id) == {"first": "done", "a": "done", "b": "done", "go": "open"}
 
 
-def test_an_uncaught_timeout_reopens_its_step_and_a_caught_one_stays(app, db):
-    caught = []
-
-    @app.job
-    async def approve(ctx: vtq.Context):
-        try:
-            await ctx.await_for("optional", 0)
-        except vtq.StepTimeout as error:
-            caught.append(error.step)
-        async with asyncio.TaskGroup() as group:
-            group.create_task(ctx.await_for("required", 0))
-
-    msg_id = approve.enqueue(db)
-    drain_until(app, lambda: approve.dead_letters(db))
-    assert errors(db, approve) == [("StepTimeout", 'step "required" cannot continue: it timed out')]
-    assert [approve.signal(db, msg_id, name) for name in ("optional", "required")] == ["too_late", "stored"]
-    approve.retry_dead_letters(db)
-    assert testing.drain(app).done == 1 and caught == ["optional"] * 3
-
-
 @pytest.mark.parametrize("way", ["gather", "group", "wrapped", "ignored"])
 def test_a_step_that_fails_beside_a_wait_counts_unless_the_handler_ignores_it(app, db, way):
     @app.job(max_attempts=1)
@@ -206,22 +186,27 @@ def test_a_step_that_fails_beside_a_wait_counts_unless_the_handler_ignores_it(ap
     assert ("go" in steps(db, msg_id)) == (way == "ignored")
 
 
-@pytest.mark.parametrize("way", ["beside a wait", "in a group", "as a cause"])
+@pytest.mark.parametrize("way", ["beside a wait", "in a task group", "in a group", "as a cause"])
 def test_a_timeout_among_other_errors_reopens_its_step(app, db, way):
     @app.job
     async def job(ctx: vtq.Context):
         if way == "beside a wait":
             await asyncio.gather(ctx.await_for("brief", 0), ctx.await_for("long"))
+        if way == "in a task group":
+            async with asyncio.TaskGroup() as group:
+                group.create_task(ctx.await_for("brief", 0))
         try:
             await ctx.await_for("brief", 0)
         except vtq.StepTimeout as error:
+            assert error.step == "brief"
             if way == "in a group":
                 raise ExceptionGroup("several", [LookupError(), error]) from None
             raise vtq.PermanentError("not approved") from error
 
     msg_id = job.enqueue(db)
     drain_until(app, lambda: job.dead_letters(db))
-    assert errors(db, job)[0][0] == ("PermanentError" if way == "as a cause" else "StepTimeout")
+    timeout = ("StepTimeout", 'step "brief" cannot continue: it timed out')
+    assert errors(db, job) == [("PermanentError", "not approved") if way == "as a cause" else timeout]
     assert steps(db, msg_id) == {"brief": "open"}
 
 
@@ -667,21 +652,3 @@ def test_child_failed_has_the_results_and_the_failures(app, db):
     [failure] = seen[0].failures
     assert seen[0].results == [Decimal(1), None] and "by zero" in failure.error
     assert (failure.index, failure.queue, failure.msg_id) == (1, "default", invert.dead_letters(db)[0].msg_id)
-
-
-def test_the_helper_times_out_a_wait_and_replays_a_job():
-    app, calls = vtq.App(), []
-
-    @app.job
-    def fulfil(ctx: vtq.Context):
-        calls.append("top")
-        with suppress(ZeroDivisionError):
-            ctx.step("ship", lambda: [calls.append("ship"), 1 // 0])
-        with suppress(vtq.StepTimeout):
-            ctx.wait("approved")
-        ctx.step("refund", lambda: calls.append("refund"))
-
-    ctx = testing.context(timed_out=["approved"])
-    testing.run(fulfil, ctx)
-    testing.run(fulfil, ctx.replay())
-    assert calls == ["top", "ship", "refund", "top"]

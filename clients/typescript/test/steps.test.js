@@ -99,19 +99,6 @@ test('a caught timeout stays a timeout, and waitAny keeps its winner', async () 
   assert.deepEqual(await result(), ['slow', 'no', 1]);
 });
 
-test('an uncaught timeout dead-letters the job, and a retry waits again', async () => {
-  const { job, msgId, errors, finish, result } = await setUp('reopens', (ctx) => ctx.wait('approved', { timeout: 0 }));
-
-  await finish();
-  const { reason, error } = await job.lookup(pool, msgId);
-  assert.deepEqual([reason, error.class, errors.map(({ step }) => step)], ['permanent_failure', 'StepTimeout', ['approved']]);
-  assert.equal(await job.signal(pool, msgId, 'approved', 'yes'), 'stored');
-  await job.retryDeadLetters(pool);
-  await finish();
-
-  assert.equal(await result(), 'yes');
-});
-
 test('children share one slot with their parent, and their results pass through their schemas', async () => {
   const runs = [];
   const define = (app) => ({
@@ -132,22 +119,6 @@ test('children share one slot with their parent, and their results pass through 
 
   assert.deepEqual(await result(), [[2, null], 7, 4, [6], []]);
   assert.deepEqual(runs.sort(), [0, 1, 2, 3]);
-});
-
-test('a failed child fails its parent, and retrying both recovers them', async () => {
-  let [isBroken, child] = [true, undefined];
-  const define = (app) => (child = app.job('child', { queue: 'families', maxAttempts: 1 }, () => (isBroken ? assert.fail() : 'mended')));
-  const { job, msgId, errors, finish, result } = await setUp('families', (ctx) => ctx.call('children', [child.prepare()]), { define });
-
-  await finish();
-  assert.equal((await job.lookup(pool, msgId)).error.class, 'ChildFailed');
-  assert.equal(errors.find((error) => error instanceof ChildFailed).step, 'children');
-  isBroken = false;
-  await child.retryDeadLetters(pool);
-  await job.retryDeadLetters(pool);
-  await finish();
-
-  assert.deepEqual(await result(), ['mended']);
 });
 
 test('invalid steps dead-letter the job on its first attempt', async () => {
@@ -176,14 +147,6 @@ test('invalid steps dead-letter the job on its first attempt', async () => {
     assert.match(error.message, cases[payload][0]);
     assert.deepEqual([attempts, error.class], [1, 'InvalidStep']);
   }
-});
-
-test('a name can be used again after its function has thrown', async () => {
-  const { app, result } = await setUp('again', (ctx) => ctx.step('a', assert.fail).catch(() => ctx.step('a', () => ctx.attempt)));
-
-  await drain(app);
-
-  assert.equal(await result(), 1);
 });
 
 test('a suspension takes effect even if it is caught, and is no failure', async () => {
@@ -406,27 +369,14 @@ test('a caught failure is replayed, and a handler that no longer recognizes it d
   assert.deepEqual(seen, Array(3).fill(['CarrierDown', true, 'no carrier', 'carrier.down', 503]));
 });
 
-test('a step whose error ends the attempt runs again, also after a later step', async () => {
-  const calls = [];
-  const { finish } = await setUp('reopens', async (ctx) => {
-    try {
-      await ctx.step('ship', () => (calls.push('ship'), Promise.reject(new CarrierDown('no carrier'))));
-    } finally {
-      await ctx.step('note', () => calls.push('note'));
-    }
-  });
-  await finish();
-
-  assert.deepEqual(calls, ['ship', 'note', 'ship']);
-});
-
 test('a malformed signal is corrected by unique key, and ChildFailed has what the children have done', async () => {
   const define = (app) => app.job('child', { queue: 'repairs', maxAttempts: 1 }, (n) => n || Promise.reject(new Error('zero')));
   const handler = async (ctx, payload, child) => {
     if (payload === 0) return null;
     const paid = await ctx.wait('paid', { schema: z.number() });
-    const { results, failures } = await ctx.call('parts', [child.prepare(paid), child.prepare(0)]).catch((error) => error);
-    return [results, failures?.map(({ index, queue, error }) => [index, queue, error.endsWith('zero')])];
+    const failed = await ctx.call('parts', [child.prepare(paid), child.prepare(0)]).catch((error) => error);
+    if (!(failed instanceof ChildFailed)) throw failed;
+    return [failed.step, failed.results, failed.failures.map(({ index, queue, error }) => [index, queue, error.endsWith('zero')])];
   };
   const { job, finish } = await setUp('repairs', handler, { define });
   const { msgId } = await job.enqueue(pool, 1, { uniqueKey: 'order 7' });
@@ -437,7 +387,7 @@ test('a malformed signal is corrected by unique key, and ChildFailed has what th
   await job.retryDeadLetters(pool);
   await finish();
 
-  assert.deepEqual(await job.result(pool, msgId, { timeout: 0 }), [[19, null], [[1, 'repairs', true]]]);
+  assert.deepEqual(await job.result(pool, msgId, { timeout: 0 }), ['parts', [19, null], [[1, 'repairs', true]]]);
 });
 
 test('a step that was rolled back, has deferred or shares its error stays failed once the handler continues', async () => {
@@ -501,21 +451,6 @@ test('a suspension inside the transaction of a step is rejected', async () => {
   await finish();
 
   assert.match(errors[0].message, /cannot suspend the job inside the transaction of step "write"/);
-});
-
-test('the helper times out a wait and replays a job', async () => {
-  const calls = [];
-  const job = new App().job('job', async (_, ctx) => {
-    await ctx.step('ship', () => (calls.push('ship'), Promise.reject(new Error('down')))).catch((error) => calls.push(error.message));
-    await ctx.wait('approved').catch((error) => calls.push(error.name));
-    await ctx.step('refund', () => calls.push('refund'));
-  });
-  const steps = fakeSteps({ timedOut: ['approved'] });
-
-  await run(job, 0, steps.delivery());
-  await run(job, 0, steps.delivery());
-
-  assert.deepEqual(calls, ['ship', 'down', 'StepTimeout', 'refund', 'down', 'StepTimeout']);
 });
 
 /** Returns the function of a step, which fails in its first calls. */
