@@ -652,3 +652,22 @@ def test_child_failed_has_the_results_and_the_failures(app, db):
     [failure] = seen[0].failures
     assert seen[0].results == [Decimal(1), None] and "by zero" in failure.error
     assert (failure.index, failure.queue, failure.msg_id) == (1, "default", invert.dead_letters(db)[0].msg_id)
+
+
+@pytest.mark.parametrize("connect", ASYNCHRONOUS)
+def test_an_asynchronous_connection_signals_by_key_and_reads_the_saved_steps(app, url, db, connect):
+    @app.job(unique_key="order 7")
+    def fulfil(ctx: vtq.Context):
+        ctx.step("charge", lambda: {"payment": 7})
+        ctx.wait("paid")
+
+    async def pay_order():
+        async with connect(url) as conn:
+            assert await fulfil.asaved_steps(conn, msg_id) == {"charge": {"payment": 7}}
+            assert await fulfil.asignal_by_key(conn, "order 8", "paid") == "unknown"
+            assert await fulfil.asignal_by_key(conn, "order 7", "paid", AWKWARD) == "stored"
+
+    msg_id = fulfil.enqueue(db)
+    testing.drain(app)
+    asyncio.run(pay_order())
+    assert rows(db, "SELECT value FROM vtq.steps('default', %s) WHERE name = 'paid'", msg_id) == [(AWKWARD,)]

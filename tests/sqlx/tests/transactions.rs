@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chrono::DateTime;
 use serde::{Deserialize, Serialize};
-use vtq::steps::SignalOutcome;
+use vtq::steps::{SignalOutcome, StepOptions};
 use vtq::{
     Capsule, Context, ErrorKind, Failure, Job, OnConflict, Outgoing, Queue, QueueOptions, ReadOptions,
     SendOptions, Settled, UniqueUntil, Vtq, Worker, handler_fn,
@@ -159,6 +159,33 @@ macro_rules! tests {
                 let (step, done) = seen.try_recv().unwrap();
                 assert_eq!((step.error_class(), done.kind()), (Some("LeaseLost"), ErrorKind::Refused));
                 assert!(receipts(&pool).await.is_empty());
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn each_try_of_a_step_has_its_own_transaction() {
+                let (cluster, vtq, queue) = queue().await;
+                let pool = pool_with_receipts(&cluster).await;
+                sqlx::query("CREATE SEQUENCE try").execute(&pool).await.unwrap();
+                queue.send(&1).await.unwrap();
+                let own_pool = pool.clone();
+                let handler = handler_fn(move |_, context: Context| {
+                    let pool = own_pool.clone();
+                    async move {
+                        let options = StepOptions::new().attempts(3);
+                        context
+                            .step_in_sqlx_with("book", &options, &pool, async |tx| {
+                                let statement = "INSERT INTO receipt VALUES (nextval('try')) RETURNING cents";
+                                let number: i64 = sqlx::query_scalar(statement).fetch_one(tx).await?;
+                                if number < 3 { Err(Failure::new("again").retry_after(Duration::ZERO)) } else { Ok(()) }
+                            })
+                            .await
+                    }
+                });
+                let worker = Worker::builder(&vtq).capsule(Capsule::new(["charges"], handler)).once();
+
+                let stopped = worker.build().unwrap().run(std::future::pending()).await.unwrap();
+
+                assert_eq!((stopped.done, stopped.retried, receipts(&pool).await), (1, 0, vec![3]));
             }
 
             #[tokio::test]
