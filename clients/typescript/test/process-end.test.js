@@ -19,8 +19,8 @@ const work = sender.job('work', { maxAttempts: 1 }, () => {});
 await sender.migrate();
 
 /** Runs one job with the worker command, which must succeed, and returns the standard output. */
-async function runOnce(source, { flags = [], env } = {}) {
-  await writeFile(join(directory, 'jobs.mjs'), `import { App } from 'vtq-postgres';\nexport const app = new App();\n${source}`);
+async function runOnce(source, { flags = [], env, appOptions = '' } = {}) {
+  await writeFile(join(directory, 'jobs.mjs'), `import { App } from 'vtq-postgres';\nexport const app = new App(${appOptions});\n${source}`);
   await work.enqueue(pool);
   const options = { cwd: directory, env: { ...process.env, DATABASE_URL: databaseUrl, ...env } };
   return command(process.execPath, [COMMAND, 'start', 'jobs.mjs', '--once', ...flags], options);
@@ -85,4 +85,27 @@ test('the dead letter of an abort names the heap', async () => {
 
   const [{ error }] = await work.deadLetters(pool);
   assert.match(error.message, /SIGABRT.*heap is out of memory/);
+});
+
+test("the application's logger gets the time of a crash, although the line waits for the next import", async () => {
+  const source = `
+    const importedAt = Date.now();
+    function log(fields) {
+      console.log(JSON.stringify({ ...fields, importedAt }));
+    }
+    app.job('work', (_, ctx) => {
+      if (ctx.readCt > 1) return;
+      log({ event: 'crashing', at: Date.now() });
+      process.kill(process.pid, 'SIGKILL');
+    });`;
+  // A second job keeps the worker running until it has replaced the process.
+  await work.enqueue(pool);
+
+  const stdout = await runOnce(source, { appOptions: '{ logger: { debug: log, info: log, warn: log, error: log } }' });
+
+  const lines = stdout.trim().split('\n').map((line) => JSON.parse(line));
+  const crashing = lines.find(({ event }) => event === 'crashing');
+  const crashed = lines.find(({ event }) => event === 'process_crashed');
+  const occurredAt = Date.parse(crashed.occurred_at);
+  assert.ok(crashing.at <= occurredAt && occurredAt < crashed.importedAt, stdout);
 });
