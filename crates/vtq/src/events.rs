@@ -246,4 +246,35 @@ catalog! {
         TRACES_LOST: "traces_lost", Warn, [], "spans cannot be sent to the collector";
         TRACES_BACK: "traces_back", Info, [], "spans are sent to the collector again";
     }
+    // Only the packages log these events. `tests/it/docs/catalogs.rs` compares the names with their sources.
+    "Python and TypeScript" {
+        UNKNOWN_ARGUMENTS: "unknown_arguments", Warn, [queue, kind, msg_id, keys],
+            "a payload has arguments or keys that its handler does not accept";
+        KEYS_CHANGED: "keys_changed", Warn, [],
+            "the keys of a Python dict arrive as strings, because no annotation restores them";
+        ENQUEUE_DISCARDED: "enqueue_discarded", Warn, [],
+            "a SQLAlchemy session has closed without a commit, and jobs were its only writes";
+        UNIQUE_KEY_SHARED: "unique_key_shared", Warn, [queue, kind, msg_id, other_kind, outcome],
+            "a sender has met the unique key of another kind of job";
+        KEY_PROPERTY_MISSING: "key_property_missing", Warn, [kind, option, property],
+            "a TypeScript key function has put a property that the payload lacks into its key";
+        GENERATOR_HANDLER: "generator_handler", Warn, [kind],
+            "a TypeScript handler is a generator, which only middleware can run";
+        RESULT_INVALID: "result_invalid", Warn, [queue, kind, msg_id, reason],
+            "a job is done, but its return value cannot be stored";
+        RESULT_REDUCED: "result_reduced", Warn, [], "Python has stored only a part of a result";
+        STEP_FAILURE_SAVED_IN_THREAD: "step_failure_saved_in_thread", Warn, [step, queue, kind, msg_id],
+            "a Python step outside the handler's thread has made a failure final";
+        PRELOAD_CONNECTIONS: "preload_connections", Warn, [],
+            "with `--preload`, the import has left connections that handler processes cannot use";
+        PRELOAD_THREADS: "preload_threads", Warn, [],
+            "with `--preload`, the import has started threads that do not run in handler processes";
+        PRELOAD_UNAVAILABLE: "preload_unavailable", Warn, [],
+            "`--preload` cannot be used, so each process imports the application";
+        LISTENER_UNFINISHED: "listener_unfinished", Warn, [],
+            "a Node.js process with a SIGTERM listener has not ended within the grace period";
+        IMPORT_FAILED: "import_failed", Error, [kind], "a Django worker cannot import a task";
+        MIGRATION: "migration", Warn, [],
+            "Python's `migrate` is blocked, or has found a setting that the application does not declare";
+    }
 }

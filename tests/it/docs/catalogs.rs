@@ -44,18 +44,39 @@ async fn errors_page_is_current() {
     check(&page!("manual/errors.md"), Session::plain).await;
 }
 
-#[test]
-fn events_page_lists_the_events_of_the_packages() {
-    let page = fs::read_to_string(repository().join("docs/manual/events.md")).unwrap();
-    for (folder, key, quote) in [("python/src", r#""event": ""#, '"'), ("typescript/src", "event: '", '\'')] {
-        let source = findings::read_all(&repository().join("clients").join(folder));
-        let names: Vec<&str> =
-            source.split(key).skip(1).filter_map(|rest| rest.split(quote).next()).collect();
-
-        let missing: Vec<_> = names.iter().filter(|name| !page.contains(&format!("| `{name}` |"))).collect();
-
-        assert!(names.len() > 5 && missing.is_empty(), "{folder}: {missing:?}");
+/// Finds the names of events in the sources of the Python and TypeScript packages.
+fn events_of_the_packages() -> BTreeSet<String> {
+    // Each row has a path, the text before a name, and the start of that name.
+    let places = [
+        ("python/src", r#""event": ""#, ""),
+        ("python/src/vtq/_step_log.py", "\"", "step_"),
+        ("typescript/src", "event: '", ""),
+        ("typescript/src/step-log.ts", " ", "step_"),
+    ];
+    let mut names = BTreeSet::new();
+    for (path, before, start) in places {
+        let source = findings::read_all(&repository().join("clients").join(path));
+        let marker = format!("{before}{start}");
+        assert!(source.contains(&marker), "{path} has no events");
+        for rest in source.split(&marker).skip(1) {
+            let (end, _) = rest.split_once(['"', '\'', ':']).unwrap();
+            names.insert(format!("{start}{end}"));
+        }
     }
+    names
+}
+
+#[test]
+fn catalog_matches_the_events_of_the_packages() {
+    let logged = events_of_the_packages();
+    let listed: Vec<&str> = GROUPS.iter().flat_map(|(_, events)| *events).map(|event| event.name).collect();
+    let (_, own) = GROUPS.iter().find(|(title, _)| *title == "Python and TypeScript").unwrap();
+
+    let unlisted: Vec<_> = logged.iter().filter(|name| !listed.contains(&name.as_str())).collect();
+    let unused: Vec<_> = own.iter().map(|event| event.name).filter(|name| !logged.contains(*name)).collect();
+
+    assert!(unlisted.is_empty(), "add these events to crates/vtq/src/events.rs: {unlisted:?}");
+    assert!(unused.is_empty(), "no package logs these events: {unused:?}");
 }
 
 #[tokio::test]
