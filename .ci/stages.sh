@@ -58,12 +58,13 @@ stage_quick() {
 }
 
 stage_lint() {
-    packages base python node adapters
+    packages base python node shell adapters
     step 'RuboCop' 3m env --chdir=clients/rails rubocop --cache false
     # Phan needs Laravel's types, so it runs in the stage laravel.
     step 'PHP_CodeSniffer' 3m phpcs --standard=PSR12 --extensions=php --report=emacs clients/laravel
     # The linters, the downloads and rustdoc each use at most one core, so they overlap.
     aside 'ruff and mypy' 15m bash .ci/check-python "$cache"
+    step 'ShellCheck' 2m bash .ci/check-shell
     step 'GitHub workflows' 4m bash .ci/check-workflows "$cache"
     step 'the manual' 4m bash .ci/check-book "$cache"
     step 'Cargo.lock is current' 5m cargo fetch --locked --target "$(rustc -vV | sed -n 's/^host: //p')"
