@@ -21,16 +21,16 @@ php_step() {
     step "$1" "$2" "${in_php_tree[@]}" "${@:3}"
 }
 
-# install_laravel_package PROGRAM  also sets `run_laravel` to the prefix for tests/run.
+# install_laravel_package PROGRAM [ARCHIVE]  also sets `run_laravel` to the prefix for tests/run.
 install_laravel_package() {
     # The tree cannot see a target directory outside the checkout.
     local program=$laravel_app-vtq
     install -m 755 "$1" "$program"
-    php_step 'build and install the Laravel package' 10m clients/laravel/tests/install "$program" "$laravel_app"
+    php_step 'build and install the Laravel package' 10m clients/laravel/tests/install "$program" "$laravel_app" "${@:2}"
     run_laravel=(clients/laravel/tests/run "$program" "$laravel_app")
 }
 
-# laravel_job PROGRAM  runs the guide's job. It prints a note instead if Laravel itself cannot be installed.
+# laravel_job PROGRAM [ARCHIVE]  runs the guide's job. It prints a note instead if Laravel itself cannot be installed.
 laravel_job() {
     local started=$SECONDS log=$scratch/laravel.log
     select_laravel debian
@@ -42,7 +42,7 @@ laravel_job() {
         return
     fi
     record_time 'install Laravel from Debian 14' $((SECONDS - started))
-    install_laravel_package "$1"
+    install_laravel_package "$@"
     php_step 'one job through the Laravel package' 3m "${run_laravel[@]}" job
 }
 

@@ -14,17 +14,18 @@ check_ruby() {
     step 'RuboCop' 3m "${in_rails_tree[@]}" env --chdir=clients/rails rubocop --cache false
 }
 
-# rails_job PROGRAM  runs one job through the gem. It installs only the gem's dependencies, and uses this machine's server.
+# rails_job PROGRAM|GEM  runs one job through the gem. It installs only the gem's dependencies, and uses this machine's server.
 rails_job() {
+    local copy=$scratch/for-rails-${1##*/}
     if ((EUID != 0)); then
         note 'no job ran through the Rails gem, because installing Rails needs root'
         return
     fi
     packages base
     rails_packages ruby-{activejob,activerecord,pg,railties} tzdata
-    install -m 755 "$1" "$scratch/vtq-for-rails"
+    install -m 755 "$1" "$copy"
     step 'one job through the Rails gem' 3m \
-        pg_virtualenv -t "${in_rails_tree[@]}" clients/rails/test/one-job "$scratch/vtq-for-rails"
+        pg_virtualenv -t "${in_rails_tree[@]}" clients/rails/test/one-job "$copy"
 }
 
 # test_rails PROGRAM

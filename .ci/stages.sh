@@ -366,6 +366,8 @@ stage_release() {
     step 'build the other packages' 5m "${tools[@]}" bash .ci/release packages "$scratch/release"
     step 'install them, and run the examples' 10m "${tools[@]}" \
         pg_virtualenv -t bash .ci/check-release "$scratch/release"
+    rails_job "$scratch"/release/vtq-rails-*-linux.gem
+    laravel_job "$scratch"/release/image/*/vtq "$scratch"/release/vtq-laravel-*.tar.gz
 }
 
 stage_bench() {
