@@ -4,14 +4,14 @@ on:
   push:
     branches: [main]
   pull_request:
-  # The release workflow runs these jobs on the tag.
+  # The release workflow runs these jobs too.
   workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:

@@ -3,6 +3,8 @@ name: Release
 on:
   push:
     tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
+  # A manual run builds and tests everything, but publishes nothing, even on a tag.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -12,11 +14,12 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v7
-      - name: Check that the tag matches Cargo.toml, package.json and the gemspec
+      - name: Check that Cargo.toml, package.json, the gemspec and the tag have one version
         run: |
-          grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-          grep -qxF "  \"version\": \"${GITHUB_REF_NAME#v}\"," clients/typescript/package.json
-          grep -qxF "  spec.version = \"${GITHUB_REF_NAME#v}\"" clients/rails/vtq-rails.gemspec
+          version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+          grep -qxF "  \"version\": \"$version\"," clients/typescript/package.json
+          grep -qxF "  spec.version = \"$version\"" clients/rails/vtq-rails.gemspec
+          [[ $GITHUB_REF_TYPE != tag || $GITHUB_REF_NAME == "v$version" ]]
 
   tests:
     needs: version
@@ -25,6 +28,7 @@ jobs:
   program:
     needs: version
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
     runs-on: ${{ matrix.runner }}
@@ -38,10 +42,18 @@ jobs:
       - run: bash .ci/release program dist
       - if: runner.os == 'Linux'
         run: sudo bash .ci/install-packages base
+      # Homebrew has no bottles for Intel.
       - if: runner.os == 'macOS'
-        run: |
-          brew install postgresql@17
-          echo "VTQ_PG_BIN=$(brew --prefix postgresql@17)/bin" >>"$GITHUB_ENV"
+        id: postgres
+        uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: postgres
+          create-args: --override-channels --channel conda-forge postgresql=17
+          init-shell: none
+      - if: runner.os == 'macOS'
+        env:
+          PREFIX: ${{ steps.postgres.outputs.environment-path }}
+        run: echo "VTQ_PG_BIN=$PREFIX/bin" >>"$GITHUB_ENV"
       - name: Run a job
         timeout-minutes: 5
         run: bash .ci/check-program dist/vtq-v*.tar.gz
@@ -76,8 +88,40 @@ jobs:
           name: release
           path: dist
 
+  # This job replaces the publishing jobs in a manual run. It has no credentials.
+  dry-run:
+    needs: packages
+    if: github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v7
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+      - uses: actions/download-artifact@v8
+        with:
+          name: release
+          path: ${{ runner.temp }}/dist
+      - name: PyPI
+        run: pipx run twine check --strict "$RUNNER_TEMP"/dist/*.whl
+      - name: npm
+        run: npm_config_dry_run=true clients/typescript/scripts/publish "$RUNNER_TEMP/dist"
+      - name: Packagist, with a local repository
+        working-directory: ${{ runner.temp }}
+        run: |
+          git init --bare laravel.git
+          git clone laravel.git laravel-repository
+          mkdir laravel-tree
+          tar -xzf dist/vtq-laravel-*.tar.gz -C laravel-tree
+          "$GITHUB_WORKSPACE/clients/laravel/scripts/publish" laravel-tree laravel-repository dry-run
+      - name: crates.io
+        run: cargo publish --dry-run --locked -p vtq-connect -p vtq -p vtq-dev -p vtq-web -p vtq-cli
+
+  # Each job that publishes a package needs this one, so a manual run skips them all.
   github:
     needs: [tests, packages, image]
+    if: github.event_name == 'push'
     runs-on: ubuntu-latest
     permissions:
       contents: write
@@ -120,8 +164,10 @@ jobs:
           docker buildx build --build-context build=dist/image --tag vtq --load .
           docker run --rm --network host --env DATABASE_URL vtq demo
           docker run --rm --workdir /usr/share/doc/vtq --entrypoint head vtq LICENSE-DEPENDENCIES LICENSE-GLIBC
+      - name: Build for both platforms
+        run: docker buildx build --build-context build=dist/image --platform linux/amd64,linux/arm64 .
       - name: Push
-        if: vars.IMAGE != ''
+        if: github.event_name == 'push' && vars.IMAGE != ''
         env:
           # The repository variable IMAGE is the image's full name, including its registry.
           IMAGE: ${{ vars.IMAGE }}
@@ -174,23 +220,19 @@ jobs:
     runs-on: ubuntu-latest
     environment: release
     permissions:
+      contents: read
       id-token: write
     steps:
+      - uses: actions/checkout@v7
       - uses: actions/download-artifact@v8
         with:
           name: release
+          path: dist
       - uses: ruby/setup-ruby@v1
         with:
           ruby-version: "3.4"
-      - uses: rubygems/configure-rubygems-credentials@v1.0.0
-      # The plain gem is last, so that no application locks it while the gem of its platform is missing.
-      - name: Push the gems
-        run: |
-          for file in ./*-linux.gem ./*-darwin.gem; do
-            gem push "$file"
-            rm "$file"
-          done
-          gem push ./*.gem
+      - uses: rubygems/configure-rubygems-credentials@v2.1.0
+      - run: clients/rails/scripts/publish dist
 
   # Packagist serves the tags of a separate repository, which has composer.json at its root.
   packagist:
