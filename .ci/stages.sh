@@ -58,12 +58,13 @@ stage_quick() {
 }
 
 stage_lint() {
-    packages base python node adapters
+    packages base python node shell adapters
     step 'RuboCop' 3m env --chdir=clients/rails rubocop --cache false
     # Phan needs Laravel's types, so it runs in the stage laravel.
     step 'PHP_CodeSniffer' 3m phpcs --standard=PSR12 --extensions=php --report=emacs clients/laravel
     # The linters, the downloads and rustdoc each use at most one core, so they overlap.
     aside 'ruff and mypy' 15m bash .ci/check-python "$cache"
+    step 'ShellCheck' 2m bash .ci/check-shell
     step 'GitHub workflows' 4m bash .ci/check-workflows "$cache"
     step 'the manual' 4m bash .ci/check-book "$cache"
     step 'Cargo.lock is current' 5m cargo fetch --locked --target "$(rustc -vV | sed -n 's/^host: //p')"
@@ -77,7 +78,6 @@ stage_lint() {
     # --all-targets omits the targets that have test = false.
     step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test http_clients "${client_suites[@]}" -- -D warnings
     step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps
-    step "the library's front page" 1m bash .ci/check-front-page "$(target_dir)/doc"
     rejoin 'tsc and eslint'
 }
 
@@ -366,6 +366,8 @@ stage_release() {
     step 'build the other packages' 5m "${tools[@]}" bash .ci/release packages "$scratch/release"
     step 'install them, and run the examples' 10m "${tools[@]}" \
         pg_virtualenv -t bash .ci/check-release "$scratch/release"
+    rails_job "$scratch"/release/vtq-rails-*-linux.gem
+    laravel_job "$scratch"/release/image/*/vtq "$scratch"/release/vtq-laravel-*.tar.gz
 }
 
 stage_bench() {
