@@ -2,6 +2,7 @@
 
 mod authorize;
 mod batches;
+mod changes;
 mod dead_letters;
 mod description;
 mod extract;
@@ -27,7 +28,7 @@ use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 use vtq::admin::Scope;
 
-use self::long_poll::LongPolls;
+use self::long_poll::{LongPolls, MAX_STATUS_POLLS, Slots};
 pub(crate) use self::problem::Problem;
 use self::state::Api;
 pub(crate) use self::state::PATH;
@@ -44,6 +45,8 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         guard,
         auth,
         long_polls: LongPolls::default(),
+        status_polls: Slots::new(MAX_STATUS_POLLS),
+        changes: Arc::default(),
         shutdown,
     });
     let routes = [

@@ -16,6 +16,8 @@ mod limited_token;
 #[cfg(feature = "all-tests")]
 mod limits;
 #[cfg(feature = "all-tests")]
+mod live_status;
+#[cfg(feature = "all-tests")]
 mod long_polls;
 #[cfg(feature = "all-tests")]
 mod markers;

@@ -18,10 +18,12 @@ use crate::PathPrefix;
 pub(super) fn preamble() -> OpenApi {
     let text = format!(
         "Each operation names the scope that its token needs. Request bodies have at most {} bytes, and JSON at most {} \
-         levels of nesting. A server holds at most {} long polls at a time. Clients must ignore unknown keys in responses.",
+         levels of nesting. A server holds at most {} long polls at a time, and {} more that wait for a message to change. \
+         Clients must ignore unknown keys in responses.",
         extract::MAX_BODY_BYTES,
         extract::MAX_DEPTH,
         long_poll::MAX_LONG_POLLS,
+        long_poll::MAX_STATUS_POLLS,
     );
     let components = ComponentsBuilder::new()
         .schema_from::<Problem>()

@@ -17,6 +17,8 @@ use crate::mutex::lock;
 use crate::shutdown::StopWaiting;
 
 pub(super) const MAX_LONG_POLLS: usize = 2_000;
+/// Requests that wait for a message to change have their own limit, so that viewers cannot take the slots of workers.
+pub(super) const MAX_STATUS_POLLS: usize = 1_000;
 const MAX_WAIT_SECONDS: f64 = 60.0;
 /// The shortest time between two reads of an empty queue.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,7 +30,7 @@ const CONCURRENT_FIRST_READS: usize = 8;
 /// The long polls of one server.
 #[derive(Debug)]
 pub(super) struct LongPolls {
-    slots: Semaphore,
+    slots: Slots,
     queues: Mutex<HashMap<String, Weak<Waiters>>>,
 }
 
@@ -53,11 +55,22 @@ pub(super) struct Slot<'a> {
 
 impl Default for LongPolls {
     fn default() -> Self {
-        Self { slots: Semaphore::new(MAX_LONG_POLLS), queues: Mutex::default() }
+        Self { slots: Slots::new(MAX_LONG_POLLS), queues: Mutex::default() }
     }
 }
 
-impl LongPolls {
+/// Limits the number of waiting requests.
+#[derive(Debug)]
+pub(super) struct Slots {
+    free: Semaphore,
+    limit: usize,
+}
+
+impl Slots {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { free: Semaphore::new(limit), limit }
+    }
+
     /// Reserves a slot, unless the request does not want to wait.
     pub(super) fn reserve(
         &self,
@@ -68,11 +81,22 @@ impl LongPolls {
         if seconds == 0.0 {
             return Ok(None);
         }
-        let permit = self.slots.try_acquire().map_err(|_| {
-            let detail = format!("this server already has {MAX_LONG_POLLS} long polls; try again later");
+        let permit = self.free.try_acquire().map_err(|_| {
+            let detail = format!("this server already has {} long polls; try again later", self.limit);
             Problem::new(StatusCode::TOO_MANY_REQUESTS, "too_many_long_polls", detail)
         })?;
         Ok(Some(Slot { deadline: Instant::now() + Duration::from_secs_f64(seconds), stop, _permit: permit }))
+    }
+}
+
+impl LongPolls {
+    /// Reserves a slot for a read or a result.
+    pub(super) fn reserve(
+        &self,
+        wait_seconds: Option<f64>,
+        stop: StopWaiting,
+    ) -> Result<Option<Slot<'_>>, Problem> {
+        self.slots.reserve(wait_seconds, stop)
     }
 
     /// Repeats `read` until it returns something or the wait ends. The end of the wait never interrupts a read.
@@ -139,6 +163,11 @@ impl LongPolls {
 
     fn interval(&self) -> Duration {
         let queues = lock(&self.queues).values().filter(|waiters| waiters.strong_count() > 0).count();
-        MIN_INTERVAL.max(INTERVAL_PER_QUEUE * queues as u32)
+        interval_for(queues)
     }
+}
+
+/// Returns the time between two queries for one queue, while this many queues are polled.
+pub(super) fn interval_for(queues: usize) -> Duration {
+    MIN_INTERVAL.max(INTERVAL_PER_QUEUE * queues as u32)
 }

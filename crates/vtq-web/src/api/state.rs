@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use vtq::Vtq;
 
-use super::long_poll::LongPolls;
+use super::changes::Changes;
+use super::long_poll::{LongPolls, Slots};
 use crate::auth::Auth;
 use crate::guard::Guard;
 use crate::shutdown::Shutdown;
@@ -20,5 +21,7 @@ pub(super) struct Api {
     pub(super) guard: Arc<Guard>,
     pub(super) auth: Arc<Auth>,
     pub(super) long_polls: LongPolls,
+    pub(super) status_polls: Slots,
+    pub(super) changes: Arc<Changes>,
     pub(super) shutdown: Shutdown,
 }

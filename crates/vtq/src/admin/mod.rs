@@ -25,6 +25,7 @@ mod failures;
 mod family;
 mod filter;
 mod find;
+mod fingerprints;
 mod grant;
 mod health;
 mod history;
