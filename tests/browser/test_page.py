@@ -37,11 +37,11 @@ def test_overview_shows_the_counts_of_the_database(demo, browse):
     page = browse(demo.link)
 
     assert "demo" in page.inner_text("h1")
-    cells = [number(cell) for cell in page.locator("#queues tbody tr td.n").all_inner_texts()[:5]]
-    shown = demo.ask("SELECT ready, in_flight, delayed + waiting, retrying, dead FROM vtq.metrics('demo', true)")
+    cells = [number(cell) for cell in page.locator("#queues tbody tr td.n").all_inner_texts()[:6]]
+    shown = demo.ask("SELECT ready, in_flight, waiting, delayed, retrying, dead FROM vtq.metrics('demo', true)")
     assert cells == [int(part) for part in shown.split("|")]
     failed = demo.ask("SELECT sum(retried), sum(died) FROM vtq.failures()").split("|")
-    assert re.search(rf"{failed[1]} messages (were )?dead-lettered", page.inner_text(".lead"))
+    assert re.search(rf"{failed[1]} messages (were )?dead-lettered", page.text_content(".lead"))
     drawn = [minute.split(",") for minute in page.get_attribute(".chart", "data-minutes").split()]
     assert [sum(int(minute[part]) for minute in drawn) for part in (0, 1)] == [int(part) for part in failed]
 
@@ -61,7 +61,7 @@ def test_queue_page_shows_its_workers_and_settings(demo, browse):
         page.reload()
     assert running
     assert shown == running
-    assert page.inner_text("#settings dt:text-is('Max attempts') + dd") == "4"
+    assert page.inner_text("#settings dt:text-is('max_attempts') + dd") == "4"
     assert page.locator(".facts dt").count() >= 4
 
 

@@ -11,6 +11,7 @@ mod health;
 mod mcp;
 mod metrics;
 mod mutex;
+mod privileges;
 mod proxy;
 mod query_error;
 mod redrive;

@@ -44,8 +44,8 @@ use crate::{api, health, mcp, metrics, sign_in};
 use self::page::render;
 use self::rejection::Rejection;
 
-/// How long the overview waits for doctor's findings before it is shown without them.
-const FINDINGS_WAIT: Duration = Duration::from_secs(8);
+/// How long the overview waits for doctor's findings and for the completions, before it is shown without them.
+const OVERVIEW_WAIT: Duration = Duration::from_secs(8);
 
 /// All routes, behind the guard.
 pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shutdown: Shutdown) -> Router {
@@ -77,6 +77,7 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         .route("/q/{queue}/{id}/interrupt", post(message::interrupt))
         .route("/q/{queue}/{id}/resend", post(message::resend))
         .route("/q/{queue}/{id}/cancel", post(message::cancel))
+        .route("/q/{queue}/{id}/purge", post(message::purge))
         .route_layer(middleware::from_fn(require_operate_for_changes))
         .nest_service("/mcp", mcp::service(watch.clone()))
         .fallback(not_found)
@@ -109,14 +110,28 @@ impl FromRequestParts<Arc<Watch>> for Visitor {
     type Rejection = StatusCode;
 
     async fn from_request_parts(parts: &mut Parts, watch: &Arc<Watch>) -> Result<Self, Self::Rejection> {
+        // A middleware and the handler both extract the visitor.
+        if let Some(visitor) = parts.extensions.get::<Self>() {
+            return Ok(visitor.clone());
+        }
         let zone = guard::cookie(&parts.headers, "vtq_zone");
         let access = parts.extensions.get::<Access>().cloned().ok_or(StatusCode::UNAUTHORIZED)?;
         // Only a visitor who can make changes may cause additional queries.
         if access.rights().may_act {
             changes::catch_up(watch, &parts.headers);
         }
-        let clock = Clock::new(watch.now(), zone.as_deref());
-        Ok(Self { clock, rights: access.rights(), lacks_token: access.lacks_token, access })
+        let has_buttons = access.rights().may_act && parts.method.is_safe();
+        let privileges = if has_buttons { watch.privileges().await } else { Arc::default() };
+        let visitor = Self {
+            clock: Clock::new(watch.now(), zone.as_deref()),
+            rights: access.rights(),
+            lacks_token: access.lacks_token,
+            access,
+            privileges,
+            lacks_privilege: Arc::default(),
+        };
+        parts.extensions.insert(visitor.clone());
+        Ok(visitor)
     }
 }
 
@@ -126,11 +141,15 @@ async fn overview(
     Query(selection): Query<Selection>,
 ) -> Result<Response, Rejection> {
     let snapshot = watch.snapshot().await?;
-    let (findings, running) =
-        tokio::join!(timeout(FINDINGS_WAIT, watch.findings()), watch.jobs.running(&watch.vtq, &snapshot));
+    let (findings, completions, running) = tokio::join!(
+        timeout(OVERVIEW_WAIT, watch.findings()),
+        timeout(OVERVIEW_WAIT, watch.completions(snapshot.clone())),
+        watch.jobs.running(&watch.vtq, &snapshot)
+    );
     let (findings, running) = (findings.ok().and_then(Result::ok), running.as_deref());
     let data = view::now::PageData {
         findings: findings.as_deref().map(Vec::as_slice),
+        completions: completions.ok().and_then(Result::ok),
         selection,
         running,
         error: None,
@@ -200,7 +219,11 @@ fn unavailable(watch: &Watch, visitor: &Visitor, error: &QueryError) -> Response
     let last = watch.last_snapshot().filter(|_| visitor.access.queues().is_none());
     let snapshot = last
         .unwrap_or_else(|| Arc::new(Snapshot { at: watch.now(), queues: Vec::new(), workers: Vec::new() }));
-    let data = view::now::PageData { error: Some(error.to_string()), ..view::now::PageData::default() };
+    let data = view::now::PageData {
+        error: Some(error.to_string()),
+        completions: watch.last_completions(),
+        ..view::now::PageData::default()
+    };
     let view = view::now::view(&snapshot, &data, visitor);
     let page = view::frame(&view, &watch.database(), visitor, true);
     (StatusCode::SERVICE_UNAVAILABLE, page).into_response()

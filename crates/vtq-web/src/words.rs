@@ -19,6 +19,15 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
+/// Formats a count that may be an estimate or unknown: `1,243`, `~1,243`, `–`.
+pub(crate) fn approximate_count(number: Option<u64>, is_estimated: bool) -> String {
+    match number {
+        None => "–".to_owned(),
+        Some(number) if is_estimated => format!("~{}", count(number)),
+        Some(number) => count(number),
+    }
+}
+
 /// Formats a number for use in a sentence. Numbers up to twelve are spelled out.
 pub(crate) fn number(number: u64) -> String {
     const WORDS: [&str; 13] = [

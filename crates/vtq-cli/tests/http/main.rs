@@ -8,6 +8,8 @@ mod actions;
 #[cfg(feature = "all-tests")]
 mod audit;
 #[cfg(feature = "all-tests")]
+mod buttons;
+#[cfg(feature = "all-tests")]
 mod dead_letters;
 #[cfg(feature = "all-tests")]
 mod idempotency;
@@ -23,6 +25,8 @@ mod long_polls;
 mod markers;
 #[cfg(feature = "all-tests")]
 mod messages;
+#[cfg(feature = "all-tests")]
+mod overview;
 mod restart;
 #[cfg(feature = "all-tests")]
 mod scopes;

@@ -45,7 +45,10 @@ pub(super) async fn confirm(
         Some(name) => vec![QueueName::new(name)?],
         None => watch.vtq.queue_names().await?,
     };
-    let sources = names.iter().filter(|name| operation.target() != Some(name.as_str()));
+    let sources = names
+        .iter()
+        .filter(|name| operation.target() != Some(name.as_str()))
+        .filter(|name| visitor.may(operation.action(&search), name.as_str()));
     let queues: Vec<Queue> = sources.map(|name| watch.vtq.queue(name)).collect::<vtq::Result<_>>()?;
     let counts = operation.count(&queues, &filter).await?;
     let counts: Vec<(&str, u64)> = queues

@@ -16,6 +16,8 @@ use super::page::render;
 use super::rejection::Rejection;
 use crate::access::Field;
 use crate::audit::explain_by_actor;
+use crate::search::bulk::{Operation, Tally};
+use crate::search::criteria::Filter;
 use crate::view::Visitor;
 use crate::view::family::Family;
 use crate::view::message::{self, MAX_SHOWN_ATTEMPTS, PageData};
@@ -286,4 +288,25 @@ pub(super) async fn cancel(
     watch.vtq.queue(&name)?.cancel_with_undo(id, Undo::Together(act)).await?;
     recorded.complete(json!({})).await;
     Ok(done(&watch, &format!("/q/{name}")))
+}
+
+/// Purges a dead letter and redirects to its page, which offers the undo.
+pub(super) async fn purge(
+    State(watch): State<Arc<Watch>>,
+    visitor: Visitor,
+    Path((name, id)): Path<(String, i64)>,
+) -> Result<Response, Rejection> {
+    let act = watch.vtq.now().await?;
+    let details = json!({ "act": act.timestamp_micros() });
+    let recorded = visitor.access.act("dlq_purge", &name, &[id], details).await?;
+    let filter = Filter::DeadLetters(RedriveFilter::new().ids(&[id]));
+    let mut tally = Tally::default();
+    Operation::Remove.apply(&watch.vtq.queue(&name)?, &filter, act, &mut tally).await?;
+    recorded.complete(json!({ "changed": tally.changed })).await;
+    if tally.changed == 0 {
+        let title = format!("{name}/{id} was not purged.");
+        let why = "It is no longer a dead letter, or an open transaction has locked it.";
+        return Err(Rejection::new(StatusCode::CONFLICT, &title, why, &format!("vtq explain {name}/{id}")));
+    }
+    Ok(done(&watch, &format!("/q/{name}/{id}")))
 }

@@ -13,6 +13,7 @@ use super::changes::done;
 use super::page::render;
 use super::rejection::Rejection;
 use crate::audit::acts_by_actor;
+use crate::privileges::Action;
 use crate::search::bulk::Tally;
 use crate::search::criteria::Params;
 use crate::view::history::Selection;
@@ -54,10 +55,11 @@ pub(super) async fn show(
     Ok(render(&watch, &visitor, &queue::view(found, &snapshot, &data, &visitor)))
 }
 
-/// Returns the operations that have moved messages to a queue to which the visitor's token does not apply.
+/// Returns the operations that have moved messages to a queue that the visitor or the database role may not change.
 async fn foreign_acts(visitor: &Visitor, queue: &Queue, acts: &[Act]) -> Vec<i64> {
     let mut ids = Vec::new();
-    if visitor.access.queues().is_none() || !visitor.rights.may_act {
+    let is_unrestricted = visitor.access.queues().is_none() && visitor.privileges.are_complete();
+    if is_unrestricted || !visitor.rights.may_act {
         return ids;
     }
     for act in acts {
@@ -65,7 +67,7 @@ async fn foreign_acts(visitor: &Visitor, queue: &Queue, acts: &[Act]) -> Vec<i64
             continue;
         }
         let targets = queue.undo_targets(act.id).await.unwrap_or_default();
-        if targets.iter().any(|target| !visitor.access.allows(Scope::Operate, target)) {
+        if targets.iter().any(|target| !visitor.may(Action::Undoable, target)) {
             ids.push(act.id);
         }
     }

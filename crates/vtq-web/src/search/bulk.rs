@@ -5,6 +5,7 @@ use vtq::admin::{MessageFilter, RedriveFilter, RedriveOptions, Undo};
 use vtq::{Queue, QueueName};
 
 use super::criteria::{Filter, Search};
+use crate::privileges::Action;
 
 /// The number of messages per transaction.
 const BATCH_SIZE: u16 = 1_000;
@@ -59,6 +60,15 @@ impl Operation {
     /// Whether `vtq undo` reverses it. The earlier due time of a message is not kept.
     pub(crate) fn can_be_undone(&self, search: &Search) -> bool {
         search.is_dead() || *self != Self::Retry
+    }
+
+    /// What the database role must be permitted to do in the queue of the matches.
+    pub(crate) fn action(&self, search: &Search) -> Action {
+        match self {
+            Self::Retry if search.is_dead() => Action::Retry,
+            Self::Retry => Action::RunNow,
+            Self::Remove | Self::Move(_) => Action::Undoable,
+        }
     }
 
     /// Returns the command that applies the operation to all matches in a queue.

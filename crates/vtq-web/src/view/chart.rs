@@ -8,18 +8,25 @@ use super::Visitor;
 use crate::watch::outage::{HOUR, Hour, Outage};
 use crate::words::{Clock, count, duration};
 
-/// Draws failed deliveries per minute, with dead-lettered messages at the bottom and a bracket over the outage.
-pub(super) fn failures(hour: &Hour, outage: Option<&Outage>, visitor: &Visitor) -> Markup {
+/// Draws the outcomes per minute as stacked bars, with a bracket over the outage. Failures are at the bottom, where a
+/// few of them are still visible.
+pub(super) fn outcomes(
+    hour: &Hour,
+    done: &[u64; HOUR],
+    outage: Option<&Outage>,
+    visitor: &Visitor,
+) -> Markup {
     let clock = &visitor.clock;
-    let all = hour.failures();
+    let all: [u64; HOUR] = std::array::from_fn(|minute| hour.failed(minute) + done[minute]);
     let most = all.into_iter().max().unwrap_or(0);
     let step = scale(most);
     let top = most.max(3 * step);
-    let minutes: Vec<String> =
-        (0..HOUR).map(|minute| format!("{},{}", hour.retried[minute], hour.died[minute])).collect();
+    let minutes: Vec<String> = (0..HOUR)
+        .map(|minute| format!("{},{},{}", hour.retried[minute], hour.died[minute], done[minute]))
+        .collect();
     let height = |value: u64| 100.0 - percent(value, top);
     html! {
-        div.chart tabindex="0" role="img" aria-label=(aria_label(hour, outage, clock))
+        div.chart tabindex="0" role="img" aria-label=(aria_label(hour, done.iter().sum(), outage, clock))
             data-from=(hour.from.timestamp()) data-minutes=(minutes.join(" ")) {
             @if let Some(outage) = outage { (bracket(outage, visitor)) }
             svg.plot width="100%" height="100%" aria-hidden="true" {
@@ -27,8 +34,7 @@ pub(super) fn failures(hour: &Hour, outage: Option<&Outage>, visitor: &Visitor) 
                     line x1="0" x2="100%" y1=(format!("{:.1}%", height(line * step))) y2=(format!("{:.1}%", height(line * step))) class="grid" {}
                 }
                 svg width="100%" height="100%" viewBox="0 0 60 100" preserveAspectRatio="none" {
-                    path.retried d=(step_path(&all, top)) {}
-                    path.died d=(step_path(&hour.died, top)) {}
+                    (stack(hour, &all, top))
                 }
                 line x1="0" x2="100%" y1="100%" y2="100%" class="foot" {}
             }
@@ -55,6 +61,17 @@ pub(super) fn spark(values: &[u64], class: &str) -> Markup {
         svg.spark viewBox="0 0 60 20" preserveAspectRatio="none" aria-hidden="true" {
             path.foot d="M0 20H60" {}
             @if !bars.is_empty() { path class=(class) d=(bars) {} }
+        }
+    }
+}
+
+/// Draws a small form of [`outcomes`] for a table row.
+pub(super) fn outcomes_spark(hour: &Hour, done: &[u64; HOUR]) -> Markup {
+    let all: [u64; HOUR] = std::array::from_fn(|minute| hour.failed(minute) + done[minute]);
+    html! {
+        svg.spark viewBox="0 0 60 100" preserveAspectRatio="none" aria-hidden="true" {
+            path.foot d="M0 100H60" {}
+            (stack(hour, &all, all.into_iter().fold(8, u64::max)))
         }
     }
 }
@@ -105,30 +122,48 @@ fn ticks(hour: &Hour) -> Vec<(f64, chrono::DateTime<chrono::Utc>)> {
 pub(super) fn scale(most: u64) -> u64 {
     let third = most.div_ceil(3).max(1);
     let power = 10_u64.pow(third.ilog10());
-    [1, 2, 5, 10].into_iter().map(|factor| factor * power).find(|&step| step >= third).unwrap_or(third)
+    [1, 2, 3, 4, 5, 6, 8, 10]
+        .into_iter()
+        .map(|factor| factor * power)
+        .find(|&step| step >= third)
+        .unwrap_or(third)
 }
 
 pub(super) fn percent(value: u64, top: u64) -> f64 {
     100.0 * value as f64 / top.max(1) as f64
 }
 
-fn step_path(values: &[u64], top: u64) -> PreEscaped<String> {
-    let mut path = String::from("M0 100");
-    for (minute, &value) in values.iter().enumerate() {
-        let _ = write!(path, "V{:.1}H{}", 100.0 - percent(value, top), minute + 1);
+/// Draws each outcome over the previous one, 100 units high at `top`. `all` counts the outcomes of every kind.
+fn stack(hour: &Hour, all: &[u64], top: u64) -> Markup {
+    html! {
+        path.completed d=(bars(all, top)) {}
+        path.retried d=(bars(&hour.failures(), top)) {}
+        path.died d=(bars(&hour.died, top)) {}
     }
-    path.push_str("V100");
+}
+
+fn bars(values: &[u64], top: u64) -> PreEscaped<String> {
+    let mut path = String::new();
+    for (minute, &value) in values.iter().enumerate().filter(|(_, value)| **value > 0) {
+        // The smallest bar stays visible.
+        let _ = write!(path, "M{minute} 100h.8v-{:.1}h-.8z", percent(value, top).max(1.5));
+    }
     PreEscaped(path)
 }
 
-fn aria_label(hour: &Hour, outage: Option<&Outage>, clock: &Clock) -> String {
+fn aria_label(hour: &Hour, done: u64, outage: Option<&Outage>, clock: &Clock) -> String {
     let failed: u64 = hour.failures().iter().sum();
     let died: u64 = hour.died.iter().sum();
     let span = outage.map_or_else(String::new, |outage| match outage.to {
         Some(to) => format!(" Outage from {} to {}.", clock.when(outage.from), clock.when(to)),
         None => format!(" Outage since {}.", clock.when(outage.from)),
     });
-    format!("Failures in the last hour: {}. Messages dead-lettered: {}.{span}", count(failed), count(died))
+    format!(
+        "Completed in the last hour: {}. Failures: {}. Messages dead-lettered: {}.{span}",
+        count(done),
+        count(failed),
+        count(died)
+    )
 }
 
 #[cfg(test)]
@@ -137,6 +172,6 @@ mod tests {
 
     #[test]
     fn grid_lines_have_round_values_and_cover_the_maximum() {
-        assert_eq!([0, 3, 4, 20, 296, 301].map(scale), [1, 1, 2, 10, 100, 200]);
+        assert_eq!([0, 3, 4, 20, 296, 301].map(scale), [1, 1, 2, 8, 100, 200]);
     }
 }

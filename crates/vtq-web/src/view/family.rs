@@ -7,6 +7,7 @@ use vtq::{MessageId, Reason};
 use super::error_text::{self, cut};
 use super::{Visitor, act_button, waiting};
 use crate::access::Field;
+use crate::privileges::Action;
 use crate::words::{capitalize, count, pluralize};
 
 /// Deeper generations are not indented further.
@@ -63,7 +64,8 @@ impl<'a> Family<'a> {
         let name = format!("{}/{}", self.queue, self.id);
         let text = format!("Retry {} of this family", pluralize(dead.len() as u64, "dead letter"));
         let command = format!("vtq dlq retry {name} --family");
-        Some(act_button(&format!("/q/{name}/redrive?family=true"), &text, true, &command, visitor))
+        let is_offered = dead.iter().all(|job| visitor.may(Action::Retry, &job.queue));
+        Some(act_button(&format!("/q/{name}/redrive?family=true"), &text, true, &command, is_offered))
     }
 
     pub(super) fn section(self, visitor: &Visitor) -> Markup {

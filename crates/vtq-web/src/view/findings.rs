@@ -1,11 +1,14 @@
 //! The findings of `vtq doctor` on the overview, each with a link or a button that leads to its fix.
 
+use std::cmp::Reverse;
+
 use maud::{Markup, html};
-use vtq::admin::{Diagnosis, HealthState};
+use vtq::admin::{Diagnosis, HealthState, Severity};
 
 use super::error_text::cut;
 use super::{Visitor, act_button, command, health, kinds};
 use crate::access::Field;
+use crate::privileges::Action;
 use crate::search::criteria::{DEAD, Search};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{duration, pluralize};
@@ -14,48 +17,94 @@ use crate::words::{duration, pluralize};
 const IN_HEADLINE: [&str; 5] =
     ["queue.dead_letters", "queue.no_worker", "queue.breaker_open", "queue.failing", "queue.falling_behind"];
 
-/// Renders the findings, except those that the headline about `headline_queue` covers.
-pub(super) fn section(
-    all: &[Diagnosis],
-    snapshot: &Snapshot,
+/// More findings than this are folded, so that the queues stay on the screen.
+const MAX_LINES: usize = 4;
+
+/// A finding, and the queue that it is about.
+pub(super) type Found<'a> = (&'a Diagnosis, Option<&'a QueueSnapshot>);
+
+/// Returns the current findings, the most severe first, except those that the headline about `headline_queue` covers.
+pub(super) fn select<'a>(
+    all: &'a [Diagnosis],
+    snapshot: &'a Snapshot,
     headline_queue: Option<&str>,
-    visitor: &Visitor,
-) -> Markup {
-    let is_shown = |(finding, queue): &(&Diagnosis, Option<&QueueSnapshot>)| {
+) -> Vec<Found<'a>> {
+    let is_shown = |(finding, queue): &Found<'_>| {
         queue.is_none_or(|queue| {
             let is_covered =
                 headline_queue == Some(queue.name()) && IN_HEADLINE.contains(&finding.code.as_str());
             !is_covered && !is_outdated(finding, queue)
         })
     };
-    let found: Vec<_> =
+    let mut found: Vec<_> =
         all.iter().map(|finding| (finding, snapshot.queue_of(finding))).filter(is_shown).collect();
-    let noun = if headline_queue.is_some() { "other issue" } else { "issue" };
+    found.sort_by_key(|(finding, _)| Reverse((finding.severity, reported_state(finding))));
+    found
+}
+
+pub(super) fn needs_attention(finding: &Diagnosis) -> bool {
+    finding.severity > Severity::Note
+}
+
+pub(super) fn section(found: &[Found<'_>], visitor: &Visitor) -> Markup {
+    // The fold takes a line itself.
+    let (first, rest) = found.split_at(if found.len() > MAX_LINES { MAX_LINES - 1 } else { found.len() });
+    let list = |found: &[Found<'_>]| html! { ul.finds { @for (finding, queue) in found { (line(finding, *queue, visitor)) } } };
+    let urgent = rest.iter().filter(|(finding, _)| needs_attention(finding)).count();
+    let counts = [(urgent, "more issue"), (rest.len() - urgent, "more note")];
+    let more: Vec<_> = counts
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, noun)| pluralize(*count as u64, noun))
+        .collect();
     html! {
         @if !found.is_empty() {
             section #findings {
-                h2 { (pluralize(found.len() as u64, noun)) }
-                ul.finds {
-                    @for (finding, queue) in found {
-                        li {
-                            i class=(finding.severity) { (finding.severity) }
-                            p { (finding.object) ": " span { (description(finding, queue, visitor)) (key(finding, queue, visitor)) (handler_error(finding, queue, visitor)) } }
-                            (remedy(finding, queue, visitor))
-                        }
-                    }
-                }
+                h2.sr { "Findings" }
+                (list(first))
+                @if !rest.is_empty() { details #more-findings { summary { (more.join(" and ")) } (list(rest)) } }
             }
         }
     }
 }
 
+/// Renders a finding as one line, which unfolds to its whole text and its fix.
+fn line(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
+    let control = control(finding, queue, visitor);
+    // The page of the schedules cannot fix all of their problems.
+    let remedy = finding.remedy.as_ref().filter(|_| control.is_none() || is_about_schedule(finding));
+    html! {
+        li {
+            i class=(finding.severity) { (finding.severity) }
+            details {
+                summary {
+                    (finding.object) ": "
+                    span { (description(finding, queue, visitor)) (key(finding, queue, visitor)) (handler_error(finding, queue, visitor)) }
+                }
+                @if let Some(error) = queue.filter(|_| reported_state(finding).is_some()).and_then(|queue| health::last_error(&queue.health, visitor)) {
+                    p.fix { "Last error: " bdi { (error) } }
+                }
+                p.fix {
+                    @match (remedy, queue) {
+                        (Some(remedy), _) => { "How to fix it: " (command(remedy)) }
+                        (None, Some(queue)) => { "For details, run: " (command(&format!("vtq doctor {}", queue.name()))) }
+                        (None, None) => { "For details, run: " (command("vtq doctor")) }
+                    }
+                }
+            }
+            @if let Some(control) = control { (control) }
+        }
+    }
+}
+
+fn is_about_schedule(finding: &Diagnosis) -> bool {
+    finding.code.starts_with("schedule.")
+}
+
 /// Renders a notice in place of findings that are unknown.
 pub(super) fn unknown() -> Markup {
     html! {
-        section #findings {
-            h2 { "Other issues are unknown" }
-            p { "The checks failed or are still running. For details, run: " (command("vtq doctor")) }
-        }
+        p.why #findings { "Other issues are unknown, because the checks failed or are still running. For details, run: " (command("vtq doctor")) }
     }
 }
 
@@ -97,15 +146,20 @@ fn handler_error(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &V
     html! { @if let Some(error) = error { ". Last error: " bdi { (cut(error, 200)) } } }
 }
 
-fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
-    let link = |url: &str, text: &str| html! { a.btn.quiet href=(url) { (text) } };
+/// Returns the link or button that leads to the fix.
+fn control(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Option<Markup> {
+    let link = |url: &str, text: &str| Some(html! { a.btn.quiet href=(url) { (text) } });
     let name = queue.map(QueueSnapshot::name);
     let is_paused = queue.is_some_and(|queue| queue.metrics.is_paused || queue.metrics.is_partially_paused);
     let message = finding.object.strip_prefix("message ").and_then(|rest| rest.split(' ').next());
     match (finding.code.as_str(), name, message) {
-        ("queue.paused" | "queue.expiring", Some(name), _) if is_paused => {
-            act_button(&format!("/q/{name}/resume"), "Resume", false, &format!("vtq resume {name}"), visitor)
-        }
+        ("queue.paused" | "queue.expiring", Some(name), _) if is_paused => Some(act_button(
+            &format!("/q/{name}/resume"),
+            "Resume",
+            false,
+            &format!("vtq resume {name}"),
+            visitor.may(Action::Pause, name),
+        )),
         ("queue.dead_letters", Some(name), _) => link(&format!("/q/{name}/dead"), "Review and retry"),
         ("queue.failing" | "queue.breaker_open", Some(_), _) => {
             if let Some((queue, failing)) =
@@ -128,9 +182,8 @@ fn remedy(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor)
             "View the batch",
         ),
         ("message.deferred", _, Some(message)) => link(&format!("/q/{message}"), "View the message"),
+        _ if is_about_schedule(finding) => link("/schedules", "View schedules"),
         // The other fixes need a shell or a database administrator.
-        _ => html! {
-            @if let Some(remedy) = &finding.remedy { details.fix { summary { "How to fix it" } (command(remedy)) } }
-        },
+        _ => None,
     }
 }

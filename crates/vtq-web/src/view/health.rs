@@ -20,9 +20,11 @@ pub(super) fn cell(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
     let cause = last_error(health, visitor).or_else(|| detail(health));
     html! {
         td class=(class) {
-            (health.label()) (period(queue, visitor))
-            @if let Some(kinds) = failing_kinds(health) { ": " bdi { (kinds) } }
-            @if let Some(cause) = cause { ": " bdi { (cause) } }
+            div.clipped title=[cause.as_deref()] {
+                (health.label()) (period(queue, visitor))
+                @if let Some(kinds) = failing_kinds(health) { ": " bdi { (kinds) } }
+                @if let Some(cause) = &cause { ": " bdi { (cause) } }
+            }
         }
     }
 }
@@ -89,6 +91,6 @@ fn period(queue: &QueueSnapshot, visitor: &Visitor) -> String {
     at.map(|at| format!(" {word} {}", visitor.clock.when(at))).unwrap_or_default()
 }
 
-fn last_error(health: &QueueHealth, visitor: &Visitor) -> Option<String> {
+pub(super) fn last_error(health: &QueueHealth, visitor: &Visitor) -> Option<String> {
     name(&health.last_error_class, &None, &health.last_error, visitor)
 }

@@ -14,6 +14,7 @@ use super::family::Family;
 use super::payload::{self, Contents};
 use super::{View, Visitor, act_button, steps};
 use crate::access::{Field, Reveal};
+use crate::privileges::Action;
 use crate::search::criteria::{DEAD, Search};
 use crate::words::{capitalize, count, duration, number, worker_name};
 
@@ -126,8 +127,8 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         @if let Some(reported) = data.facts.get("progress").filter(|progress| progress.is_object()) { (progress(reported, visitor)) }
         (actions(data, &name, visitor))
         @if let Some(all) = data.facts["steps"].as_array() {
-            (steps::signal_forms(&name, all, visitor))
-            @if data.is_dead() { (steps::retry_form(&name, all, visitor)) }
+            (steps::signal_forms(&name, all, visitor.may(Action::Signal, data.queue)))
+            @if data.is_dead() && visitor.may(Action::Retry, data.queue) { (steps::retry_form(&name, all)) }
         }
         (data.family.section(visitor))
         @if let Some(all) = data.facts["steps"].as_array() { (steps::section(&name, all, data.is_whole, visitor)) }
@@ -149,11 +150,17 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
 
 fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
     let for_family = data.family.retry_button(visitor);
-    let button = |path: &str, text: &str, is_main: bool, command: &str| {
+    let button = |action: Action, path: &str, text: &str, is_main: bool, command: &str| {
         let is_main = is_main && for_family.is_none();
-        act_button(&format!("/q/{name}/{path}"), text, is_main, &format!("vtq {command} {name}"), visitor)
+        act_button(
+            &format!("/q/{name}/{path}"),
+            text,
+            is_main,
+            &format!("vtq {command} {name}"),
+            visitor.may(action, data.queue),
+        )
     };
-    let cancel = button("cancel", "Cancel message", false, "cancel");
+    let cancel = || button(Action::Undoable, "cancel", "Cancel message", false, "cancel");
     let operation = &data.facts["operation"];
     let is_moved_out_of_reach = operation["sent_to"]["queue"]
         .as_str()
@@ -161,11 +168,11 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
     let (buttons, hint) = match (data.text("where"), data.text("state")) {
         ("dead_letter", _) if data.has_steps() => {
             let restart = html! {
-                @if visitor.rights.may_act { a.btn.quiet href=(format!("/q/{name}/restart")) { "Retry from the start…" } }
+                @if visitor.may(Action::Retry, data.queue) { a.btn.quiet href=(format!("/q/{name}/restart")) { "Retry from the start…" } }
                 @else { (super::command(&format!("vtq dlq retry --from-start --dry-run {name}"))) }
             };
             (
-                html! { (button("redrive", "Retry", !Reason::may_die_again(data.reason()), "dlq retry")) (restart) },
+                html! { (button(Action::Retry, "redrive", "Retry", !Reason::may_die_again(data.reason()), "dlq retry")) (restart) },
                 "A retry keeps the finished steps. A retry from the start repeats them, and forgets signals.",
             )
         }
@@ -177,30 +184,29 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
                 _ => None,
             };
             (
-                html! { @if let Some(label) = label { (button(&format!("run?read_ct={}", data.facts["read_ct"]), label, true, "retry")) } (cancel) },
+                html! { @if let Some(label) = label { (button(Action::RunNow, &format!("run?read_ct={}", data.facts["read_ct"]), label, true, "retry")) } (cancel()) },
                 "A cancellation includes its unfinished child jobs. You can undo it for 24 hours.",
             )
         }
         ("dead_letter", _) if Reason::may_die_again(data.reason()) => (
-            button("redrive", "Retry", false, "dlq retry"),
+            button(Action::Retry, "redrive", "Retry", false, "dlq retry"),
             "Fix the cause first, or the message may be dead-lettered again.",
         ),
         ("dead_letter", _) => (
-            button("redrive", "Retry", true, "dlq retry"),
-            "The message keeps its ID and gets a new set of attempts.",
+            button(Action::Retry, "redrive", "Retry", true, "dlq retry"),
+            "A retry keeps the ID and gives a new set of attempts. You can undo a purge for 24 hours.",
         ),
         ("live", _) if data.delivery_state().is_some_and(|state| state != "stopping") => {
             let path = format!("interrupt?read_ct={}", data.facts["read_ct"]);
-            let buttons =
-                html! { (button(&path, "Interrupt and run again", true, "retry --interrupt")) (cancel) };
+            let buttons = html! { (button(Action::Interrupt, &path, "Interrupt and run again", true, "retry --interrupt")) (cancel()) };
             (buttons, "An interruption uses no attempt. You can undo a cancellation for 24 hours.")
         }
         ("live", state) => {
-            let buttons = html! { @if matches!(state, "delayed" | "retrying") { (button("run", "Run now", true, "retry")) } (cancel) };
+            let buttons = html! { @if matches!(state, "delayed" | "retrying") { (button(Action::RunNow, "run", "Run now", true, "retry")) } (cancel()) };
             (buttons, "You can undo a cancellation for 24 hours.")
         }
         ("archive", _) => (
-            button("resend", "Send again", false, "resend"),
+            button(Action::SendWithKey, "resend", "Send again", false, "resend"),
             "The new message has the same payload, headers, priority, unique key and group. It has no exclusive key or batch.",
         ),
         _ if operation.is_object() && !is_moved_out_of_reach => {
@@ -210,7 +216,10 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
                 "Undo",
                 false,
                 &format!("vtq undo {queue}/{act}"),
-                visitor,
+                visitor.may(Action::Undoable, queue)
+                    && operation["sent_to"]["queue"]
+                        .as_str()
+                        .is_none_or(|target| visitor.may(Action::Undoable, target)),
             );
             let is_alone = operation["is_alone"] == true;
             (
@@ -224,7 +233,14 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
         }
         _ => return html! {},
     };
-    html! { div.act { @if let Some(button) = &for_family { (button) } (buttons) @if visitor.rights.may_act { span.why { (hint) } } } }
+    html! {
+        div.act {
+            @if let Some(button) = &for_family { (button) }
+            (buttons)
+            @if data.is_dead() { (button(Action::Undoable, "purge", "Purge", false, "dlq purge")) }
+            @if visitor.rights.may_act { span.why { (hint) } }
+        }
+    }
 }
 
 /// Renders the stored fields that the sentences above them do not state.

@@ -1,5 +1,6 @@
 //! The pages, one per file. They are rendered on the server, and a script only refreshes them.
 
+mod activity;
 mod backlog;
 pub(crate) mod batches;
 mod chart;
@@ -25,12 +26,16 @@ mod steps;
 mod waiting;
 pub(crate) mod workers;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use vtq::admin::Scope;
 
 use crate::access::{Access, Kind};
+use crate::privileges::{Action, Privileges};
 use crate::rights::Rights;
 use crate::words::Clock;
 
@@ -47,11 +52,26 @@ pub(crate) const SCRIPT: &str = include_str!("page.js");
 #[derive(Debug, Clone)]
 pub(crate) struct Visitor {
     pub(crate) clock: Clock,
-    /// Decides which buttons and hints are shown. Actions and sensitive text go through `access`, which records them.
+    /// Decides which hints are shown. Actions and sensitive text go through `access`, which records them.
     pub(crate) rights: Rights,
     pub(crate) access: Access,
     /// Whether the visitor would have more permissions with the token.
     pub(crate) lacks_token: bool,
+    pub(crate) privileges: Arc<Privileges>,
+    /// Whether the page has omitted a button because of the database role. The footer then says so.
+    pub(crate) lacks_privilege: Arc<AtomicBool>,
+}
+
+impl Visitor {
+    /// Returns whether to offer an action. Both the visitor and the server's database role must be permitted to run it.
+    pub(crate) fn may(&self, action: Action, queue: &str) -> bool {
+        if !self.access.allows(Scope::Operate, queue) {
+            return false;
+        }
+        let is_permitted = self.privileges.permit(action, queue);
+        self.lacks_privilege.fetch_or(!is_permitted, Ordering::Relaxed);
+        is_permitted
+    }
 }
 
 /// The entries of the navigation bar.
@@ -142,6 +162,9 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                     p.term {
                         @if !view.command.is_empty() { "CLI equivalent " (command(&view.command)) }
                         @if visitor.lacks_token { span { "For more access, open the link that vtq serve printed at startup." } }
+                        @if visitor.lacks_privilege.load(Ordering::Relaxed) {
+                            span { "Some actions are not offered, because the web UI's database role lacks their privileges. See vtq grant --help." }
+                        }
                     }
                 }
                 (identity(&visitor.access))
@@ -205,10 +228,10 @@ fn were(messages: u64) -> String {
     format!("{} {}", crate::words::pluralize(messages, "message"), if messages == 1 { "was" } else { "were" })
 }
 
-/// Renders an action button, or the equivalent command if the visitor has no write access.
-fn act_button(action: &str, text: &str, is_main: bool, says: &str, visitor: &Visitor) -> Markup {
+/// Renders an action button, or the equivalent command if the action is not offered.
+fn act_button(action: &str, text: &str, is_main: bool, says: &str, is_offered: bool) -> Markup {
     html! {
-        @if visitor.rights.may_act {
+        @if is_offered {
             form method="post" action=(action) { button.btn.quiet[!is_main] { (text) } }
         } @else {
             (command(says))
@@ -218,5 +241,11 @@ fn act_button(action: &str, text: &str, is_main: bool, says: &str, visitor: &Vis
 
 fn pause_button(queue: &str, is_main: bool, visitor: &Visitor) -> Markup {
     let command = format!("vtq pause {queue} --reason {}", vtq::shell_word(PAUSE_REASON));
-    act_button(&format!("/q/{queue}/pause"), "Pause the queue", is_main, &command, visitor)
+    act_button(
+        &format!("/q/{queue}/pause"),
+        "Pause the queue",
+        is_main,
+        &command,
+        visitor.may(Action::Pause, queue),
+    )
 }

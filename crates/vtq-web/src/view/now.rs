@@ -1,20 +1,24 @@
-//! The overview page, which leads with the most urgent problem.
+//! The overview page: one line for each problem, the totals with their chart, and the queues.
+
+use std::sync::Arc;
 
 use maud::{Markup, html};
 use vtq::admin::{Diagnosis, HealthState};
 
 use super::error_text::{class_prefix, with_class, with_errors};
-use super::queue_list::{self, Selection, urgency};
-use super::{View, Visitor, chart, command, findings, health, kinds};
+use super::queue_list::{self, Row, Selection, urgency};
+use super::{View, Visitor, activity, command, findings, health, kinds, running};
+use crate::watch::completions::Completions;
 use crate::watch::outage::{HOUR, Outage};
 use crate::watch::{QueueSnapshot, Snapshot};
-use crate::words::{capitalize, count, duration, pluralize};
+use crate::words::{count, duration, pluralize};
 
 /// The data that the overview needs in addition to the snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct PageData<'a> {
     /// `None` if they are unknown.
     pub(crate) findings: Option<&'a [Diagnosis]>,
+    pub(crate) completions: Option<Arc<Completions>>,
     pub(crate) selection: Selection,
     pub(crate) running: Option<&'a crate::watch::jobs::Running>,
     /// Why the database is unavailable.
@@ -32,6 +36,8 @@ pub(crate) enum Headline<'a> {
     Spike(&'a QueueSnapshot, &'a Outage),
     Failed(&'a QueueSnapshot, &'a Outage),
     Dead(&'a QueueSnapshot, u64),
+    /// The queues are healthy, but doctor has this many warnings and errors.
+    Issues(u64),
     Well,
 }
 
@@ -69,13 +75,32 @@ impl<'a> Headline<'a> {
         }
     }
 
+    /// Replaces a reassuring headline if doctor's findings contradict it.
+    fn unless_contradicted(self, found: &[findings::Found<'_>]) -> Self {
+        let issues = || found.iter().filter(|(finding, _)| findings::needs_attention(finding));
+        let is_contradicted = issues().any(|(finding, _)| finding.code != "queue.dead_letters");
+        match self {
+            Self::Well | Self::Dead(..) if is_contradicted => Self::Issues(issues().count() as u64),
+            _ => self,
+        }
+    }
+
+    /// Returns the CSS class that shows how urgent the headline is.
+    fn tone(&self) -> &'static str {
+        match self {
+            Self::Away | Self::Unhealthy(_) | Self::Spike(..) => "urgent",
+            Self::Failed(..) | Self::Dead(..) | Self::Issues(_) => "pending",
+            Self::NoQueue | Self::Well => "well",
+        }
+    }
+
     /// Returns the queue in the headline and its outage.
     pub(crate) fn queue(&self) -> Option<(&'a QueueSnapshot, Option<&'a Outage>)> {
         match self {
             Self::Spike(queue, outage) | Self::Failed(queue, outage) => Some((queue, Some(outage))),
             Self::Unhealthy(queue) => Some((queue, ongoing_outage(queue))),
             Self::Dead(queue, _) => Some((queue, None)),
-            Self::Away | Self::NoQueue | Self::Well => None,
+            Self::Away | Self::NoQueue | Self::Issues(_) | Self::Well => None,
         }
     }
 
@@ -102,29 +127,29 @@ fn failing_kind(queue: &QueueSnapshot) -> Option<&str> {
 }
 
 pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) -> View {
-    let headline = if data.error.is_some() { Headline::Away } else { Headline::of(snapshot) };
+    let found = |except| findings::select(data.findings.unwrap_or_default(), snapshot, except);
+    let headline = match data.error {
+        Some(_) => Headline::Away,
+        None => Headline::of(snapshot).unless_contradicted(&found(None)),
+    };
     let (title, head, act) = describe(&headline, snapshot, data, visitor);
+    let (queue, outage) = headline.queue().unzip();
+    let row = |queue| Row { queue, completed: data.completions.as_ref().and_then(|all| all.of(queue)) };
+    let rows: Vec<_> = snapshot.queues.iter().map(row).collect();
     let body = html! {
-        (head)
-        @if let Some(act) = act { div.act { (act) } }
-        @if let Some((queue, Some(outage))) = headline.queue() {
-            figure #chart {
-                figcaption {
-                    b { "Failures per minute: " (queue.name()) }
-                    span.key.retry-key { "will be retried" }
-                    span.key.dead-key { "dead-lettered" }
-                    span.read {}
-                }
-                (chart::failures(&queue.hour, Some(outage), visitor))
+        div #status class=(headline.tone()) {
+            div.headline {
+                div { (head) }
+                @if let Some(act) = act { div.act { (act) } }
             }
+            (findings::section(&found(queue.map(QueueSnapshot::name)), visitor))
+            @if data.findings.is_none() && data.error.is_none() { (findings::unknown()) }
         }
-        @if let Some(all) = data.findings {
-            (findings::section(all, snapshot, headline.queue().map(|(queue, _)| queue.name()), visitor))
-        } @else if data.error.is_none() {
-            (findings::unknown())
+        @if !rows.is_empty() {
+            (activity::section(snapshot, &rows, outage.flatten(), visitor))
+            (queue_list::section(&rows, &data.selection, &running::link_to_long_jobs(data.running, visitor), visitor))
         }
-        (super::running::on_overview(data.running, visitor))
-        @if !snapshot.queues.is_empty() { (queue_list::section(snapshot, &data.selection, visitor)) }
+        (running::on_overview(data.running, visitor))
     };
     let title = with_class(headline.error_class(), &title);
     View { as_of: Some(snapshot.at), ..View::new(title, body, "vtq doctor; vtq queues") }
@@ -183,20 +208,21 @@ fn describe(
                 snapshot.queues.iter().filter(|queue| queue.health.needs_attention()).count() as u64 - 1;
             let head = html! {
                 h1 { (class) (before) (link(queue)) (after) "." }
-                p.lead {
+                (advice(&html! {
                     (health::explanation(&queue.health, visitor))
                     @if let Some(outage) = ongoing_outage(queue).filter(|outage| outage.died > 0) {
                         (impact(queue, outage, visitor))
                     }
+                    @if queue.health.state == HealthState::NoWorker { "Start the worker of your application for this queue. " }
                     @if others > 0 { (pluralize(others, "other queue")) @if others == 1 { " needs" } @else { " need" } " attention too." }
-                }
+                }))
             };
             let act = match queue.health.state {
                 // A queue whose outcomes cannot be recorded has no failed attempts to show.
                 HealthState::Failing if queue.health.last_error.is_some() => outage_actions(queue),
                 HealthState::BreakerOpen => outage_actions(queue),
                 HealthState::NoWorker => {
-                    html! { a.btn href="/workers" { "View workers" } span.why { "Start the worker of your application for this queue." } }
+                    html! { a.btn href="/workers" { "View workers" } }
                 }
                 HealthState::FallingBehind
                     if queue.metrics.waiting > queue.metrics.ready || queue.metrics.ready == Some(0) =>
@@ -222,11 +248,11 @@ fn describe(
                 .unwrap_or_default();
             let head = html! {
                 h1 { (class) (kind) (link(queue)) " has had more failures than usual " (since) "." }
-                p.lead {
+                (advice(&html! {
                     (impact(queue, outage, visitor))
                     @if queue.metrics.is_paused { "The queue is paused, so the remaining messages are waiting." }
                     @else if kind.is_empty() { "Pause the queue to stop further failures." }
-                }
+                }))
             };
             let title = format!("{kind}{} has had more failures than usual {since}.", queue.name());
             (title, head, Some(outage_actions(queue)))
@@ -243,13 +269,13 @@ fn describe(
             };
             let head = html! {
                 h1 { (class) (link(queue)) " failed from " (span) ". " (works) }
-                p.lead {
+                (advice(&html! {
                     b { (super::were(outage.died)) " dead-lettered" } " during the outage" (with_errors(outage, visitor)) ". "
                     @if outage.left < outage.died {
                         "You can retry " (count(outage.left)) " of them. The others had a different cause or have left the dead-letter queue."
                     }
                     @else { "No messages were lost, and you can retry them." }
-                }
+                }))
             };
             let act = to_the_dead(queue, "Review and retry", true);
             (format!("{} failed from {span}. {works}", queue.name()), head, Some(act))
@@ -259,33 +285,28 @@ fn describe(
             let title = format!("No current failures. {} in dead-letter queues.", super::are(all));
             let head = html! {
                 h1 { (title) }
-                p.lead {
+                (advice(&html! {
                     (link(queue)) " has " b { (pluralize(*dead, "dead letter")) } ". "
                     @if let Some(age) = queue.metrics.oldest_dead_age { "The oldest was dead-lettered " (duration(age)) " ago. " }
                     "Check the cause before you retry."
-                }
+                }))
             };
             (title, head, Some(to_the_dead(queue, "View dead letters", true)))
         }
-        Headline::Well => {
-            let workers = snapshot
-                .workers
-                .iter()
-                .filter(|worker| worker.state() == vtq::admin::WorkerState::Running)
-                .count();
-            let plural = |number: u64, thing: &str| {
-                format!("{} {thing}{}", crate::words::number(number), if number == 1 { "" } else { "s" })
-            };
-            let head = html! {
-                h1 { "No queue needs attention." }
-                p.lead {
-                    (capitalize(&plural(snapshot.queues.len() as u64, "queue"))) ", " (plural(workers as u64, "worker"))
-                    ", no dead letters."
-                }
-            };
-            ("No queue needs attention.".into(), head, None)
-        }
+        Headline::Issues(1) => plain("1 issue needs attention.".into()),
+        Headline::Issues(issues) => plain(format!("{} issues need attention.", count(*issues))),
+        Headline::Well => plain("No queue needs attention.".into()),
     }
+}
+
+fn plain(title: String) -> (String, Markup, Option<Markup>) {
+    let head = html! { h1 { (title) } };
+    (title, head, None)
+}
+
+/// Renders the explanation of a headline, which is folded at first.
+fn advice(text: &Markup) -> Markup {
+    html! { details #advice { summary { "Details" } p.lead { (text) } } }
 }
 
 /// Describes the dead letters and errors of an ongoing outage.

@@ -137,10 +137,10 @@ document.addEventListener('change', e => { if (e.target.name == 'row') e.target.
 
 // A chart reads a minute aloud, by pointer or by arrow keys.
 function read(chart, minute) {
-  const all = chart.dataset.minutes.split(' '), at = Math.min(all.length - 1, Math.max(0, minute)), [retried, died] = all[at].split(',')
+  const all = chart.dataset.minutes.split(' '), at = Math.min(all.length - 1, Math.max(0, minute)), [retried, died, done] = all[at].split(',')
   const time = new Date((+chart.dataset.from + 60 * at) * 1000).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' })
   chart.dataset.at = at
-  $('.read', chart.closest('figure')).textContent = `${time}: ${retried} to be retried, ${died} dead-lettered`
+  $('.read', chart.closest('figure')).textContent = `${time}: ${done} completed, ${retried} to be retried, ${died} dead-lettered`
 }
 document.addEventListener('pointermove', e => {
   const chart = e.target.closest?.('.chart'), plot = chart && $('.plot', chart).getBoundingClientRect()

@@ -9,9 +9,13 @@ use vtq::admin::{Act, ShardDifference};
 
 use super::history::{self, Selection};
 use super::{View, Visitor, error_text, health, kinds, workers};
+use crate::privileges::Action;
 use crate::watch::history::History;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
 use crate::words::{capitalize, count, duration, number, pluralize};
+
+/// The options that determine the time to a dead letter. They are listed first.
+const RETRY_OPTIONS: [&str; 2] = ["max_attempts", "backoff"];
 
 /// The data that the queue page needs in addition to the snapshot. A field is empty if its query failed.
 #[derive(Debug)]
@@ -46,7 +50,7 @@ pub(crate) fn view(
         div.act {
             @if let Some(failing) = queue.health.failing_kinds.first() { (kinds::actions(queue, &failing.kind)) }
             @else if dead > 0 { a.btn href=(format!("/q/{name}/dead")) { "View dead letters" } }
-            @if metrics.is_paused || metrics.is_partially_paused { (super::act_button(&format!("/q/{name}/resume"), "Resume the queue", dead == 0, &format!("vtq resume {name}"), visitor)) }
+            @if metrics.is_paused || metrics.is_partially_paused { (super::act_button(&format!("/q/{name}/resume"), "Resume the queue", dead == 0, &format!("vtq resume {name}"), visitor.may(Action::Pause, name))) }
             @if !metrics.is_paused { (super::pause_button(name, false, visitor)) }
             a.btn.quiet href=(format!("/q/{name}/messages")) { "Search messages" }
             a.btn.quiet href=(format!("/q/{name}/keys")) { "View keys in use" }
@@ -61,15 +65,13 @@ pub(crate) fn view(
         }
         @let serving = snapshot.serving(name).collect::<Vec<_>>();
         (workers::stuck_handlers(&serving, Some(name), visitor))
-        div.two {
-            section #workers {
-                h2 { "Workers" }
-                (workers::table(&serving, false, visitor))
-            }
-            section #settings {
-                h2 { "Settings" }
-                (settings(queue, data, visitor))
-            }
+        section #workers {
+            h2 { "Workers" }
+            (workers::table(&serving, false, visitor))
+        }
+        section #settings {
+            h2 { "Settings" }
+            (settings(queue, data, visitor))
         }
     };
     View {
@@ -121,7 +123,7 @@ fn recent_acts(queue: &str, acts: &[Act], foreign_acts: &[i64], visitor: &Visito
                                 " " span { "Can be undone until " (visitor.clock.when(act.kept_until)) "." }
                             }
                             @if !foreign_acts.contains(&act.id) {
-                                (super::act_button(&format!("/q/{queue}/undo?act={}", act.id), "Undo", false, &format!("vtq undo {queue}/{}", act.id), visitor))
+                                (super::act_button(&format!("/q/{queue}/undo?act={}", act.id), "Undo", false, &format!("vtq undo {queue}/{}", act.id), visitor.may(Action::Undoable, queue)))
                             }
                         }
                     }
@@ -146,9 +148,6 @@ fn flow(queue: &QueueSnapshot) -> Markup {
     let metrics = &queue.metrics;
     let shown = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), count);
     let done = queue.done_last_minute();
-    let later = queue.delayed_or_waiting();
-    // One node counts both the messages that are not due yet and those that wait behind others in their group.
-    let later_name = if metrics.waiting > Some(0) { "delayed or waiting" } else { "delayed" };
     let queue_name = queue.name();
     let node = |class: &str, number: Option<u64>, name: &str, state: &str| {
         let path = match state {
@@ -165,7 +164,8 @@ fn flow(queue: &QueueSnapshot) -> Markup {
     html! {
         div.flow #flow {
             dl {
-                (node("later", later, later_name, if metrics.delayed > Some(0) { "delayed" } else { "waiting" }))
+                (node("later", metrics.delayed, "delayed", "delayed"))
+                @if metrics.waiting > Some(0) { (node("keyed", metrics.waiting, "waiting for a key", "waiting")) }
                 (node("ready", metrics.ready, "ready", "ready"))
                 (node("flight", metrics.in_flight, "in flight", "in_flight"))
                 (node("done", done, "done, last minute", "done"))
@@ -182,11 +182,10 @@ fn flow(queue: &QueueSnapshot) -> Markup {
 
 fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Markup {
     let Some(options) = data.options else { return html! { p.why { "The settings could not be loaded." } } };
-    let text = |key: &str| match options.get(key) {
-        Some(Value::String(text)) => text.clone(),
-        Some(Value::Null) | None => "none".to_owned(),
-        Some(value) => value.to_string(),
-    };
+    let row = |(name, value): (&String, &Value)| html! { dt.m { (name) } dd { (setting(name, value)) } };
+    let mut others: Vec<_> =
+        options.iter().filter(|(name, _)| !RETRY_OPTIONS.contains(&name.as_str())).collect();
+    others.sort_by_key(|(name, _)| *name);
     let outage = queue.outage.as_ref().filter(|outage| outage.died > 0);
     let enough = data
         .dlq_summary
@@ -204,8 +203,7 @@ fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Ma
             }
         }
         dl.facts {
-            dt { "Max attempts" } dd { (text("max_attempts")) }
-            dt { "Backoff" } dd { (backoff(options.get("backoff"))) }
+            @for option in RETRY_OPTIONS.iter().filter_map(|name| options.get_key_value(*name)) { (row(option)) }
             @if let Some(dead_after) = data.dlq_summary.and_then(|dlq_summary| dlq_summary.dead_after) {
                 dt { "Time to dead letter" }
                 dd {
@@ -215,8 +213,34 @@ fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Ma
                     }
                 }
             }
-            dt { "Visibility timeout" } dd { (text("visibility_timeout")) }
+            @for option in others { (row(option)) }
         }
+    }
+}
+
+/// Describes the value of any option, or of a key inside one.
+fn setting(name: &str, value: &Value) -> String {
+    let is_duration =
+        ["timeout", "retention", "aging", "interval", "every"].iter().any(|end| name.ends_with(end));
+    match value {
+        _ if name == "backoff" => match value.get("jitter") {
+            Some(jitter) => format!("{}, jitter {}", backoff(Some(value)), setting("jitter", jitter)),
+            None => backoff(Some(value)),
+        },
+        Value::Null if name.ends_with("retention") => "unlimited".to_owned(),
+        Value::Null => "none".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Number(seconds) if is_duration => format!("{seconds} s"),
+        Value::Array(items) => items.iter().map(|item| setting(name, item)).collect::<Vec<_>>().join(", "),
+        Value::Object(_) if name.ends_with("rate") => {
+            format!("{} per {}", value["limit"], setting("interval", &value["interval"]))
+        }
+        Value::Object(keys) => {
+            let parts: Vec<_> =
+                keys.iter().map(|(key, value)| format!("{key}: {}", setting(key, value))).collect();
+            parts.join(", ")
+        }
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
     }
 }
 

@@ -8,8 +8,10 @@ use vtq::admin::HealthState;
 
 use super::{Visitor, cell, chart, health};
 use crate::search::criteria::Params;
-use crate::watch::{QueueSnapshot, Snapshot};
-use crate::words::{count, duration};
+use crate::watch::QueueSnapshot;
+use crate::watch::completions::Completed;
+use crate::watch::outage::HOUR;
+use crate::words::{approximate_count, count, duration};
 
 /// The parameters of the list. An empty or unknown value selects the default.
 #[derive(Debug, Default, Deserialize)]
@@ -21,39 +23,56 @@ pub(crate) struct Selection {
     sort: String,
 }
 
+/// A queue, and its completions if they are known.
+pub(super) struct Row<'a> {
+    pub(super) queue: &'a QueueSnapshot,
+    pub(super) completed: Option<Completed>,
+}
+
+impl Row<'_> {
+    fn done(&self) -> Option<u64> {
+        self.completed.as_ref().map(Completed::total)
+    }
+}
+
 /// A value of the parameter `show` or `sort`, its label, and the property of a queue that it stands for.
-type Choice<T> = (&'static str, &'static str, fn(&QueueSnapshot) -> T);
+type Choice<T> = (&'static str, &'static str, fn(&Row<'_>) -> T);
 
 const SUBSETS: [Choice<bool>; 4] = [
-    ("unhealthy", "Unhealthy", |queue| queue.health.needs_attention()),
-    ("dead", "With dead letters", |queue| queue.metrics.dead > Some(0)),
-    ("paused", "Paused", |queue| queue.metrics.is_paused || queue.metrics.is_partially_paused),
-    ("busy", "Not empty", |queue| queued(queue) > 0),
+    ("unhealthy", "Unhealthy", |row| row.queue.health.needs_attention()),
+    ("dead", "With dead letters", |row| row.queue.metrics.dead > Some(0)),
+    ("paused", "Paused", |row| row.queue.metrics.is_paused || row.queue.metrics.is_partially_paused),
+    ("busy", "Not empty", |row| queued(row.queue) > 0),
 ];
 
 /// The numeric columns, which sort in descending order.
-const COLUMNS: [Choice<Option<u64>>; 6] = [
-    ("ready", "Ready", |queue| queue.metrics.ready),
-    ("in_flight", "In flight", |queue| queue.metrics.in_flight),
-    ("delayed", "Delayed", QueueSnapshot::delayed_or_waiting),
-    ("retrying", "Retrying", |queue| queue.metrics.retrying),
-    ("dead", "Dead", |queue| queue.metrics.dead),
-    ("oldest", "Oldest ready", |queue| queue.metrics.oldest_ready_age?.as_millis().try_into().ok()),
+const COLUMNS: [Choice<Option<u64>>; 8] = [
+    ("ready", "Ready", |row| row.queue.metrics.ready),
+    ("in_flight", "In flight", |row| row.queue.metrics.in_flight),
+    ("waiting", "Waiting", |row| row.queue.metrics.waiting),
+    ("delayed", "Delayed", |row| row.queue.metrics.delayed),
+    ("retrying", "Retrying", |row| row.queue.metrics.retrying),
+    ("dead", "Dead", |row| row.queue.metrics.dead),
+    ("oldest", "Oldest ready", |row| row.queue.metrics.oldest_ready_age?.as_millis().try_into().ok()),
+    ("completed", "Completed", |row| row.done()),
 ];
 
 impl Selection {
-    fn apply<'a>(&self, snapshot: &'a Snapshot) -> Vec<&'a QueueSnapshot> {
+    fn apply<'a>(&self, rows: &'a [Row<'a>]) -> Vec<&'a Row<'a>> {
         let part = self.name.trim().to_lowercase();
         let subset = SUBSETS.iter().find(|(value, ..)| *value == self.show);
-        let is_shown = |queue: &&QueueSnapshot| {
-            queue.name().contains(&part) && subset.is_none_or(|(_, _, includes)| includes(queue))
+        let is_shown = |row: &&Row<'_>| {
+            row.queue.name().contains(&part) && subset.is_none_or(|(_, _, includes)| includes(row))
         };
         // The snapshot is ordered by name and the sorts are stable, so ties stay in that order.
-        let mut queues: Vec<&QueueSnapshot> = snapshot.queues.iter().filter(is_shown).collect();
+        let mut queues: Vec<_> = rows.iter().filter(is_shown).collect();
         match COLUMNS.iter().find(|(value, ..)| *value == self.sort) {
-            Some((_, _, number)) => queues.sort_by_key(|queue| Reverse(number(queue))),
+            Some((_, _, number)) => queues.sort_by_key(|row| Reverse(number(row))),
             None if self.sort == "name" => {}
-            None => queues.sort_by_key(|queue| urgency(queue)),
+            // A busy queue is often empty for a moment, and should keep its place.
+            None => queues.sort_by_key(|row| {
+                (urgency(row.queue), queued(row.queue) == 0 && row.done().unwrap_or(0) == 0)
+            }),
         }
         queues
     }
@@ -74,30 +93,32 @@ impl Selection {
     }
 }
 
-/// Returns a sort key that puts the most urgent queue first, and empty queues last. An unreadable queue ranks below a
+/// Returns a sort key that puts the most urgent queue first. An unreadable queue ranks below a
 /// known failure, because the role of the web UI may be limited to some queues on purpose.
 pub(super) fn urgency(queue: &QueueSnapshot) -> impl Ord + use<> {
     let (health, metrics) = (&queue.health, &queue.metrics);
     let state =
         if health.state == HealthState::Unreadable { HealthState::FallingBehind } else { health.state };
     let problems = (metrics.retrying > Some(0), metrics.dead, metrics.is_paused);
-    Reverse((health.needs_attention().then_some(state), problems, queued(queue) > 0))
+    Reverse((health.needs_attention().then_some(state), problems))
 }
 
 fn queued(queue: &QueueSnapshot) -> u64 {
     let metrics = &queue.metrics;
-    [metrics.ready, metrics.in_flight, metrics.retrying, queue.delayed_or_waiting()]
+    [metrics.ready, metrics.in_flight, metrics.retrying, metrics.delayed, metrics.waiting]
         .into_iter()
         .flatten()
         .sum()
 }
 
-pub(super) fn section(snapshot: &Snapshot, selection: &Selection, visitor: &Visitor) -> Markup {
-    let (queues, all) = (selection.apply(snapshot), snapshot.queues.len());
+/// `aside` is shown beside the heading.
+pub(super) fn section(rows: &[Row<'_>], selection: &Selection, aside: &Markup, visitor: &Visitor) -> Markup {
+    let (queues, all) = (selection.apply(rows), rows.len());
     html! {
         section #queues {
             div.heading {
                 h2 { @if queues.len() == all { "All queues" } @else { (count(queues.len() as u64)) " of " (count(all as u64)) " queues" } }
+                (aside)
                 @if all > 1 { (form(selection)) }
             }
             table {
@@ -105,7 +126,7 @@ pub(super) fn section(snapshot: &Snapshot, selection: &Selection, visitor: &Visi
                     tr {
                         (selection.heading("name", "Queue", false))
                         @for (sort, label, _) in COLUMNS { (selection.heading(sort, label, true)) }
-                        th.hide-m { "Failures, last hour" }
+                        th.hide-m { "Last hour" }
                         (selection.heading("", "State", false))
                     }
                 }
@@ -134,7 +155,10 @@ fn form(selection: &Selection) -> Markup {
     }
 }
 
-fn row(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
+fn row(row: &Row<'_>, visitor: &Visitor) -> Markup {
+    let Row { queue, completed } = row;
+    let is_estimated = completed.as_ref().is_some_and(|completed| completed.is_estimated);
+    let minutes = completed.as_ref().map_or(&[0; HOUR], |completed| &completed.minutes);
     let metrics = &queue.metrics;
     let age = metrics.oldest_ready_age.map(duration);
     html! {
@@ -142,11 +166,13 @@ fn row(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
             td { (super::queue_link(queue.name())) }
             (cell(metrics.ready, "ready", None))
             (cell(metrics.in_flight, "in flight", None))
-            (cell(queue.delayed_or_waiting(), "delayed", None))
+            (cell(metrics.waiting, "waiting", None))
+            (cell(metrics.delayed, "delayed", None))
             (cell(metrics.retrying, "retrying", Some("retry")))
             (cell(metrics.dead, "dead", Some("dead")))
             td.n.z[age.is_none()] data-l="oldest ready" { (age.as_deref().unwrap_or("–")) }
-            td.g.hide-m { @if queue.is_readable() { (chart::spark(&queue.hour.failures(), "retried")) } }
+            td.n.z[row.done().unwrap_or(0) == 0] data-l="completed" { (approximate_count(row.done(), is_estimated)) }
+            td.g.hide-m { @if queue.is_readable() { (chart::outcomes_spark(&queue.hour, minutes)) } }
             (health::cell(queue, visitor))
         }
     }

@@ -7,6 +7,7 @@ use vtq::admin::RepeatedStep;
 use super::error_text::cut;
 use super::{View, Visitor};
 use crate::access::Field;
+use crate::privileges::Action;
 use crate::words::pluralize;
 
 pub(crate) fn view(
@@ -53,7 +54,7 @@ pub(crate) fn view(
             }
         }
         div.act {
-            @if visitor.rights.may_act {
+            @if visitor.may(Action::Retry, queue) {
                 form method="post" action=(format!("/q/{name}/{path}")) {
                     @if let Some(step) = from_step { input type="hidden" name="step" value=(step); }
                     button.btn { "Retry" @if !steps.is_empty() { " and repeat " (pluralize(steps.len() as u64, "step")) } }

@@ -18,10 +18,23 @@ const FEW: usize = 5;
 
 type Job = (String, RunningMessage);
 
+fn long_running<'a>(running: Option<&'a Running>, visitor: &Visitor) -> &'a [Job] {
+    let all = running.map_or(&[][..], Vec::as_slice);
+    &all[..all.partition_point(|(_, job)| visitor.clock.since(job.started_at) >= LONG)]
+}
+
+/// Renders a link to the overview's list of long jobs, which many queues push off the screen.
+pub(super) fn link_to_long_jobs(running: Option<&Running>, visitor: &Visitor) -> Markup {
+    html! {
+        @if let Some((_, job)) = long_running(running, visitor).first() {
+            a.why href="#running" { "Longest running job: " (duration(visitor.clock.since(job.started_at))) }
+        }
+    }
+}
+
 /// Renders the jobs that have run for over a minute.
 pub(super) fn on_overview(running: Option<&Running>, visitor: &Visitor) -> Markup {
-    let all = running.map_or(&[][..], Vec::as_slice);
-    let long = &all[..all.partition_point(|(_, job)| visitor.clock.since(job.started_at) >= LONG)];
+    let long = long_running(running, visitor);
     let more = html! { a href="/workers#running" { "All running jobs" } };
     section("Running for over a minute", &long[..long.len().min(FEW)], &more, visitor)
 }

@@ -34,13 +34,13 @@ pub(super) fn section(name: &str, steps: &[Value], is_whole: bool, visitor: &Vis
 }
 
 /// Renders a form for each signal that the message `name` waits for. Without read access, the visitor types its name.
-pub(super) fn signal_forms(name: &str, steps: &[Value], visitor: &Visitor) -> Markup {
+pub(super) fn signal_forms(name: &str, steps: &[Value], is_offered: bool) -> Markup {
     let awaited = steps.iter().filter(|step| step["kind"] == "signal" && step["state"] == "open");
     let mut signals: Vec<Option<&str>> = awaited.map(|step| step["name"].as_str()).take(MAX_SHOWN).collect();
     signals.dedup();
     html! {
         @for signal in signals {
-            @if visitor.rights.may_act {
+            @if is_offered {
                 form.inline.release method="post" action=(format!("/q/{name}/signal")) {
                     @match signal {
                         Some(signal) => { input type="hidden" name="name" value=(signal); }
@@ -57,11 +57,11 @@ pub(super) fn signal_forms(name: &str, steps: &[Value], visitor: &Visitor) -> Ma
 }
 
 /// Renders the form that leads to a retry of the dead letter `name` from a saved step. The names need read access.
-pub(super) fn retry_form(name: &str, steps: &[Value], visitor: &Visitor) -> Markup {
+pub(super) fn retry_form(name: &str, steps: &[Value]) -> Markup {
     let saved = steps.iter().filter(|step| step["is_unsaved"] != true);
     let names: Vec<&str> = saved.rev().filter_map(|step| step["name"].as_str()).collect();
     html! {
-        @if visitor.rights.may_act && !names.is_empty() {
+        @if !names.is_empty() {
             form.inline.release action=(format!("/q/{name}/restart")) {
                 select name="step" aria-label="The first step to repeat" required {
                     // A preselected step would suggest repeating a charge.

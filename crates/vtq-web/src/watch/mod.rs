@@ -1,6 +1,7 @@
 //! The queries behind the web UI, cached and shared by all viewers.
 
 mod cache;
+pub(crate) mod completions;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod outage;
@@ -21,11 +22,13 @@ use vtq::worker::WorkerHealth;
 use vtq::{MessageId, Queue, ShardCounters, Vtq};
 
 use self::cache::{Cached, REFRESH_WAIT};
+use self::completions::Completions;
 use self::history::{History, Period};
 use self::outage::{Hour, Outage};
 use self::snapshot::serving;
 pub(crate) use self::snapshot::{QueueSnapshot, Snapshot};
 use crate::mutex::lock;
+use crate::privileges::Privileges;
 use crate::query_error::QueryError;
 use crate::redrive::{Driver, filter_for};
 
@@ -105,6 +108,8 @@ pub(crate) struct Watch {
     totals: Cached<Vec<Totals>>,
     kind_totals: Cached<Vec<KindTotals>>,
     dead_letter_counts: Cached<Vec<DeadLetterCounts>>,
+    completions: Cached<Completions>,
+    privileges: Cached<Privileges>,
     counters: Arc<ShardCounters>,
     shard_differences: Cached<Vec<ShardDifference>>,
     /// Whether the last ping failed.
@@ -134,6 +139,8 @@ impl Watch {
             totals: Cached::default(),
             kind_totals: Cached::default(),
             dead_letter_counts: Cached::default(),
+            completions: Cached::default(),
+            privileges: Cached::default(),
             counters: Arc::default(),
             shard_differences: Cached::default(),
             is_down: Arc::default(),
@@ -237,6 +244,23 @@ impl Watch {
         self.dead_letter_counts.get(async move { counters.dead_letter_counts(&vtq).await }).await
     }
 
+    /// Returns what each queue has completed in the last hour.
+    pub(crate) async fn completions(&self, snapshot: Arc<Snapshot>) -> Result<Arc<Completions>, QueryError> {
+        self.unless_unavailable(self.completions.get(Completions::fetch(self.vtq.clone(), snapshot))).await
+    }
+
+    /// Returns the last completions without querying the database.
+    pub(crate) fn last_completions(&self) -> Option<Arc<Completions>> {
+        self.completions.last()
+    }
+
+    /// Returns the privileges of the database role. If the query fails or is slow, the last known ones apply.
+    pub(crate) async fn privileges(&self) -> Arc<Privileges> {
+        let refresh = self.privileges.get(Privileges::fetch(self.priority_vtq.clone()));
+        let _ = timeout(REFRESH_WAIT * 2, refresh).await;
+        self.privileges.last().unwrap_or_default()
+    }
+
     /// Checks which shards are available. A single database is shard 0. A change invalidates the cached results that
     /// cover all shards.
     pub(crate) async fn shard_availability(&self) -> Vec<bool> {
@@ -249,6 +273,7 @@ impl Watch {
             self.invalidate();
             self.snapshot.discard();
             self.findings.discard();
+            self.completions.invalidate();
             self.totals.invalidate();
             self.kind_totals.invalidate();
             self.dead_letter_counts.invalidate();

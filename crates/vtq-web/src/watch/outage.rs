@@ -59,10 +59,16 @@ impl Hour {
 
     /// Sets the counts of a minute. A minute outside this hour is ignored.
     pub(crate) fn set(&mut self, minute: DateTime<Utc>, retried: u64, died: u64) {
-        let position = usize::try_from((minute - self.from).num_minutes()).ok().filter(|&at| at < HOUR);
-        if let Some(at) = position.filter(|_| minute >= self.from) {
+        if let Some(at) = self.position(minute) {
             (self.retried[at], self.died[at]) = (retried, died);
         }
+    }
+
+    /// Returns the index of a minute, if it is within this hour.
+    pub(crate) fn position(&self, minute: DateTime<Utc>) -> Option<usize> {
+        usize::try_from((minute - self.from).num_minutes())
+            .ok()
+            .filter(|&at| at < HOUR && minute >= self.from)
     }
 
     /// The beginning of the last minute.

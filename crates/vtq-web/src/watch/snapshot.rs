@@ -36,11 +36,6 @@ impl QueueSnapshot {
         self.throughput.as_ref()?.done
     }
 
-    /// How many messages are not due yet or wait for their turn. The pages show the two as one number.
-    pub(crate) fn delayed_or_waiting(&self) -> Option<u64> {
-        Some(self.metrics.delayed? + self.metrics.waiting?)
-    }
-
     /// Whether any message was completed since a timestamp.
     pub(crate) fn was_done_since(&self, at: DateTime<Utc>) -> bool {
         self.throughput.as_ref().and_then(|throughput| throughput.last_done_at).is_some_and(|last| last > at)

@@ -10,6 +10,7 @@ use vtq::admin::{Cause, step_advice};
 pub(crate) use self::data::PageData;
 use super::{View, Visitor, chart, dots};
 use crate::access::Field;
+use crate::privileges::Action;
 use crate::redrive::{Phase, Redrive, StopReason, Trial};
 use crate::watch::outage::{HOUR, RECOVERY};
 use crate::watch::{DlqSummary, Example, MAX_COUNTED_CAUSES, QueueSnapshot};
@@ -162,7 +163,7 @@ fn open(data: &PageData<'_>, cause: &Cause, visitor: &Visitor) -> Markup {
 fn purge(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Markup {
     let name = data.queue.name();
     html! {
-        @if visitor.rights.may_act && !redrive.is_some_and(|redrive| redrive.is_active() || redrive.phase == Phase::Done) {
+        @if visitor.may(Action::Undoable, name) && !redrive.is_some_and(|redrive| redrive.is_active() || redrive.phase == Phase::Done) {
             details.purge {
                 summary { "Purge instead" }
                 form method="post" action=(format!("/q/{name}/purge")) {

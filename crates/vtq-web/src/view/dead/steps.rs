@@ -7,6 +7,7 @@ use vtq::Reason;
 use vtq::admin::{Became, Cause, MessageOutcome};
 
 use super::data::PageData;
+use crate::privileges::Action;
 use crate::redrive::{Phase, Redrive, Rest, StopReason, Trial, Tried};
 use crate::view::{self, Visitor};
 use crate::words::{capitalize, count, duration, number, pluralize};
@@ -24,7 +25,7 @@ pub(super) fn both(
     let name = data.queue.name();
     let (first, second) = match (data.other_redrive(cause), redrive) {
         (Some(other), _) => (after(name, other, visitor), None),
-        (None, None) if !visitor.rights.may_act => (by_command(name, cause), None),
+        (None, None) if !visitor.may(Action::Undoable, data.queue.name()) => (by_command(name, cause), None),
         (None, Some(redrive)) if redrive.status.trial.is_none() => (progress(data, redrive, visitor), None),
         (None, _) => {
             let has_rest = match redrive {
@@ -90,7 +91,7 @@ fn form(data: &PageData<'_>, cause: &str, inner: &Markup) -> Markup {
 
 /// Renders the button that stops a redrive, or the equivalent command without write access.
 fn stop(data: &PageData<'_>, redrive: &Redrive, text: &str, visitor: &Visitor) -> Markup {
-    match visitor.rights.may_act {
+    match visitor.may(Action::Undoable, data.queue.name()) {
         true => form(data, redrive.cause_id(), &button("stop", text, false, Some("u"))),
         false => view::command(&format!("vtq dlq stop {}", data.queue.name())),
     }
@@ -99,7 +100,7 @@ fn stop(data: &PageData<'_>, redrive: &Redrive, text: &str, visitor: &Visitor) -
 /// Renders the button that starts a new trial, or the equivalent command without write access.
 fn try_again(data: &PageData<'_>, redrive: &Redrive, is_main: bool, visitor: &Visitor) -> Markup {
     match redrive.cause() {
-        Some(cause) if visitor.rights.may_act => {
+        Some(cause) if visitor.may(Action::Undoable, data.queue.name()) => {
             form(data, &cause.cause, &button("try", "Try again", is_main, Some("t")))
         }
         Some(cause) => view::command(&Trial(cause).command(data.queue.name())),
@@ -124,7 +125,7 @@ fn first_step(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, vis
         if queue.metrics.is_paused || queue.metrics.is_partially_paused {
             return html! {
                 h3 { "The queue is paused" } p { "Resume the queue first, so that workers can process the retried messages." }
-                div.act { (view::act_button(&format!("/q/{}/resume", queue.name()), "Resume the queue", true, "", visitor)) }
+                div.act { (view::act_button(&format!("/q/{}/resume", queue.name()), "Resume the queue", true, &format!("vtq resume {}", queue.name()), visitor.may(Action::Pause, queue.name()))) }
             };
         }
         let text = match qty {
@@ -281,7 +282,7 @@ fn rest(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup {
     let counts_failures = redrive.status.to_queue.is_none();
     let command =
         |per_second| view::command(&Rest { per_second, counts_failures }.command(data.queue.name()));
-    if !visitor.rights.may_act {
+    if !visitor.may(Action::Undoable, data.queue.name()) {
         return command(USUAL_PACE);
     }
     let attempts = match data.dlq_summary.max_attempts {

@@ -3,8 +3,10 @@
 use chrono::{DateTime, Utc};
 use maud::{Markup, html};
 
+use crate::privileges::Action;
 use crate::search::bulk::Operation;
 use crate::search::criteria::{FIELDS, Params, Search};
+use crate::search::list::Row;
 use crate::view::{self, Tab, View, Visitor};
 use crate::words::{count, pluralize, state_name};
 
@@ -34,10 +36,29 @@ fn post(id: &str, search: &Search, more: &Params, controls: &Markup) -> Markup {
     }
 }
 
+/// The operations that are offered for at least one row.
+pub(super) struct Offers<'a> {
+    operations: Vec<Operation>,
+    /// The destinations of a move.
+    targets: Vec<&'a String>,
+}
+
+impl<'a> Offers<'a> {
+    pub(super) fn new(search: &Search, rows: &[Row], queues: &'a [String], visitor: &Visitor) -> Self {
+        let is_offered = |action| rows.iter().any(|row| visitor.may(action, &row.queue));
+        let mut operations = vec![Operation::Retry, Operation::Remove];
+        operations.retain(|operation| is_offered(operation.action(search)));
+        let may_move = is_offered(Action::Undoable);
+        let is_target = |queue: &&String| {
+            may_move && search.queue.as_ref() != Some(queue) && visitor.may(Action::SendWithKey, queue)
+        };
+        Self { operations, targets: queues.iter().filter(is_target).collect() }
+    }
+}
+
 /// Renders the buttons above a table whose rows can be selected.
-pub(super) fn form(search: &Search, queues: &[String], table: &Markup) -> Markup {
+pub(super) fn form(search: &Search, Offers { operations, targets }: &Offers<'_>, table: &Markup) -> Markup {
     let button = |name: &str| html! { button.btn.quiet name="do" value=(name) { (wording(name, search).0) } };
-    let targets: Vec<&String> = queues.iter().filter(|queue| search.queue.as_ref() != Some(queue)).collect();
     let controls = html! {
         // Browsers submit a form through its first button when Enter is pressed in a field. This one prevents that.
         button hidden disabled {}
@@ -48,7 +69,7 @@ pub(super) fn form(search: &Search, queues: &[String], table: &Markup) -> Markup
             }
             button.link #select-page type="button" { "Select this page" }
             div.buttons {
-                (button("retry")) (button("remove"))
+                @for operation in operations { (button(operation.name())) }
                 @if !targets.is_empty() {
                     span.move {
                         select name="to" aria-label="Destination queue" {
@@ -76,7 +97,10 @@ pub(super) fn notice(search: &Search, params: &Params, visitor: &Visitor) -> Mar
         ("move", false) => "in flight, locked, unique key in use, or no longer queued",
         _ => "locked by a transaction, or no longer queued",
     };
-    let undo = params.get("act").zip(params.get("in")).filter(|_| visitor.rights.may_act);
+    let undo = params
+        .get("act")
+        .zip(params.get("in"))
+        .filter(|(_, queues)| queues.split('.').all(|queue| visitor.may(Action::Undoable, queue)));
     html! {
         div.notice #notice role="status" {
             p {

@@ -10,6 +10,7 @@ use vtq::admin::Preview;
 
 use super::{Tab, View, Visitor, backlog, error_text, waiting};
 use crate::access::{Field, Reveal};
+use crate::search::bulk::Operation;
 use crate::search::criteria::{DEAD, Params, Search};
 use crate::search::list::{Matches, Row, Total};
 use crate::words::{capitalize, pluralize, state_name};
@@ -72,8 +73,8 @@ fn command(search: &Search, queues: &[String]) -> String {
 
 fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Markup {
     let search = data.search;
-    let is_editable = visitor.rights.may_act && !search.is_archived();
-    let table = table(search, &matches.rows, is_editable, visitor);
+    let is_editable = matches.rows.iter().any(|row| is_editable(search, row, visitor));
+    let table = table(search, &matches.rows, visitor);
     let is_first_page = data.params.get("after").is_none();
     html! {
         @for error in &matches.errors { p.notice.bad { (capitalize(&error.to_string())) "." } }
@@ -87,7 +88,7 @@ fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Markup 
                 @else { "No messages found. " a href=(search.in_state(Some(DEAD)).url()) { "Search dead letters" } }
             }
         } @else if is_editable {
-            (bulk::form(search, data.queues, &table))
+            (bulk::form(search, &bulk::Offers::new(search, &matches.rows, data.queues, visitor), &table))
         } @else {
             div.first { (table) }
         }
@@ -100,6 +101,11 @@ fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Markup 
             }
         }
     }
+}
+
+fn is_editable(search: &Search, row: &Row, visitor: &Visitor) -> bool {
+    let is_offered = |operation: &Operation| visitor.may(operation.action(search), &row.queue);
+    !search.is_archived() && [Operation::Retry, Operation::Remove].iter().any(is_offered)
 }
 
 /// Renders the number of matches, and what they consist of if that is known.
@@ -139,7 +145,7 @@ fn contents(preview: &Preview, reveal: Reveal<'_>) -> Markup {
     }
 }
 
-fn table(search: &Search, rows: &[Row], is_editable: bool, visitor: &Visitor) -> Markup {
+fn table(search: &Search, rows: &[Row], visitor: &Visitor) -> Markup {
     let clock = &visitor.clock;
     let has_kinds = rows.iter().any(|row| row.kind.is_some());
     let has_keys =
@@ -174,7 +180,7 @@ fn table(search: &Search, rows: &[Row], is_editable: bool, visitor: &Visitor) ->
                     tr {
                         td {
                             // With an ID, a refresh replaces the checkbox and cannot leave another message selected.
-                            @if is_editable { input id=(format!("row-{name}")) type="checkbox" name="row" value=(name) aria-label=(format!("Select {name}")); }
+                            @if is_editable(search, row, visitor) { input id=(format!("row-{name}")) type="checkbox" name="row" value=(name) aria-label=(format!("Select {name}")); }
                             a.m href=(format!("/q/{name}")) { (name) }
                         }
                         @if has_kinds { td { @if let Some(kind) = &row.kind { (kind_link(search, kind)) } } }

@@ -1,0 +1,102 @@
+"""The overview of a busy system and of an incident. `overview-busy.png` is the README's picture."""
+
+import contextlib
+import os
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from conftest import PICTURES, Site, on_screen, review, start
+from playwright.sync_api import Page, expect
+
+Browse = Callable[..., Page]
+
+# A queue is failing, another has lost its worker, and nothing runs a schedule.
+THREE_PROBLEMS = """
+SELECT vtq.create_queue('payments');
+UPDATE vtq._worker SET queues = queues || '{payments}' WHERE host = 'orders';
+SELECT vtq.send('payments', to_jsonb(n), max_attempts => 1 + n % 3) FROM generate_series(1, 900) AS n;
+SELECT vtq.fail('payments', msg_id, read_ct, '{"class": "GatewayUnavailable", "message": "the bank returned 503"}', '1 h')
+FROM vtq.read('payments', qty => 900);
+UPDATE vtq.payments_attempts SET ended_at = ended_at - msg_id % 4 * interval '1 min';
+DELETE FROM vtq._worker WHERE host = 'reports';
+SELECT vtq.send('reports', '1');
+SELECT vtq.schedule_add('digest', '0 6 * * *', 'mailers', '1');
+UPDATE vtq._schedule SET added_at = now() - interval '1 day', due_at = now() - interval '1 h';
+"""
+MORE_PROBLEMS = "SELECT vtq.create_queue('tenant_' || n), vtq.send('tenant_' || n, '1') FROM generate_series(1, 9) AS n"
+
+
+@pytest.fixture(scope="module")
+def busy(demo: Site) -> Site:
+    """The database that each test copies."""
+    demo.ask("CREATE DATABASE busy")
+    site = Site("", demo.url.rsplit("/", 1)[0] + "/busy")
+    site.vtq("migrate").check_returncode()
+    subprocess.run(["psql", "-Xq", "-o", os.devnull, "-f", Path(__file__).with_name("busy.sql"), site.url], check=True)
+    return site
+
+
+@contextlib.contextmanager
+def overview(busy: Site, browse: Browse, database: str, change: str) -> Iterator[Page]:
+    """Opens the overview of a changed copy on a laptop."""
+    busy.ask(f"CREATE DATABASE {database} TEMPLATE busy")
+    url = f"{busy.url.rsplit('/', 1)[0]}/{database}"
+    Site("", url).ask(change)
+    env = {**os.environ, "DATABASE_URL": url}
+    server, link, _ = start(["serve", "127.0.0.1:0", "--allow", "read,act"], env, r"http://\S+token=\S+")
+    try:
+        with browse(link) as page:
+            page.set_viewport_size({"width": 1280, "height": 800})
+            yield page
+    finally:
+        server.terminate()
+        server.wait(60)
+
+
+def test_busy_system_shows_its_completed_jobs(busy: Site, browse: Browse) -> None:
+    with overview(busy, browse, "store", "") as page:
+        page.screenshot(path=PICTURES / "overview-busy.png")
+
+        expect(page.locator("h1")).to_have_text("No queue needs attention.")
+        since, minutes, total = page.locator(".chart").evaluate(
+            "chart => [chart.dataset.from, chart.dataset.minutes, document.querySelector('#totals dd').innerText]"
+        )
+        done = int(busy.ask(f"SELECT sum(done_ct) FROM vtq._figure WHERE minutes = 1 AND began_at >= to_timestamp({since})"))
+        assert total == f"{done:,}"
+        assert sum(int(minute.split(",")[2]) for minute in minutes.split()) == done
+        page.click("th >> text=Completed")
+        expect(page.locator("#queues tbody a").first).to_have_text("mailers")
+        for width in (320, 768):
+            assert on_screen(page, width).evaluate("document.documentElement.scrollWidth") <= width
+
+
+def test_first_queues_are_visible_below_three_problems(busy: Site, browse: Browse) -> None:
+    with overview(busy, browse, "three_problems", THREE_PROBLEMS) as page:
+        page.screenshot(path=PICTURES / "overview-incident.png")
+
+        for problem in ("payments", "reports", "digest"):
+            expect(page.locator("h1, #findings li", has_text=problem).first).to_be_in_viewport(ratio=1)
+        expect(page.locator("#queues tbody tr").nth(2)).to_be_in_viewport(ratio=1)
+        assert page.locator("#findings li").evaluate_all("lines => lines.every(line => line.offsetHeight < 45)")
+        review(page, "overview-incident")
+
+        schedule = page.locator("#findings li", has_text="digest")
+        expect(schedule.locator(".cmd")).to_be_hidden()
+        expect(page.locator(".lead")).to_be_hidden()
+        schedule.locator("summary").click()
+        page.click("#advice summary")
+        page.evaluate("look()")
+        expect(schedule.locator(".cmd")).to_be_visible()
+        expect(page.locator(".lead")).to_be_visible()
+        page.screenshot(path=PICTURES / "overview-unfolded.png")
+
+
+def test_further_problems_are_folded(busy: Site, browse: Browse) -> None:
+    with overview(busy, browse, "many_problems", THREE_PROBLEMS + MORE_PROBLEMS) as page:
+        expect(page.locator("#queues tbody tr").first).to_be_in_viewport(ratio=1)
+
+        page.click("#more-findings > summary")
+
+        expect(page.locator("#findings li", has_text="tenant_9")).to_be_visible()
