@@ -8,6 +8,8 @@ mod actions;
 #[cfg(feature = "all-tests")]
 mod audit;
 #[cfg(feature = "all-tests")]
+mod buttons;
+#[cfg(feature = "all-tests")]
 mod dead_letters;
 #[cfg(feature = "all-tests")]
 mod idempotency;
@@ -16,11 +18,15 @@ mod limited_token;
 #[cfg(feature = "all-tests")]
 mod limits;
 #[cfg(feature = "all-tests")]
+mod live_status;
+#[cfg(feature = "all-tests")]
 mod long_polls;
 #[cfg(feature = "all-tests")]
 mod markers;
 #[cfg(feature = "all-tests")]
 mod messages;
+#[cfg(feature = "all-tests")]
+mod overview;
 mod restart;
 #[cfg(feature = "all-tests")]
 mod scopes;
