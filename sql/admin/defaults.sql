@@ -2,7 +2,7 @@
 
 -- vtq.set_defaults: changes the default options. They apply immediately to every queue that does not override them.
 --   options  the options to change. A JSON null has the same meaning as in vtq.set_queue, and "default" restores the
---            built-in value. priorities, on_dead and unlogged can only be set per queue
+--            built-in value. priorities, on_dead, on_redrive and unlogged can only be set per queue
 --   returns  all default options
 --   writes   vtq._default, vtq._queue; vtq.<queue> if a key_rate changes; overflow partitions when auto_ddl is turned
 --            off. The change is atomic
@@ -20,7 +20,7 @@ BEGIN
     -- A concurrent vtq.create_queue waits, so that it uses the new defaults.
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.defaults', 0));
     changed := vtq._changed_options(coalesce((SELECT d.options FROM vtq._default AS d), '{}'), options);
-    SELECT k INTO rejected FROM jsonb_object_keys(options) AS k WHERE k = ANY ('{priorities,on_dead,unlogged}') LIMIT 1;
+    SELECT k INTO rejected FROM jsonb_object_keys(options) AS k WHERE k = ANY ('{priorities,on_dead,on_redrive,unlogged}') LIMIT 1;
     IF FOUND THEN
         RAISE EXCEPTION 'option % cannot be set for all queues: set it on each queue', rejected
             USING ERRCODE = '22023', HINT = format('SELECT vtq.set_queue(''orders'', %L);', jsonb_build_object(rejected, options -> rejected));
@@ -122,7 +122,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    -- The options to reset. For on_dead, "default" does not reset, because a queue may have that name.
+    -- The options to reset. For on_dead and on_redrive, "default" does not reset, because a queue may have that name.
     reset_options text[];
 BEGIN
     IF options IS NULL OR jsonb_typeof(options) <> 'object' THEN
@@ -131,7 +131,7 @@ BEGIN
     reset_options := ARRAY(
         SELECT o.key FROM jsonb_each(options) AS o
         WHERE vtq._default_options() ? o.key AND (
-            o.value = '"default"' AND o.key <> 'on_dead'
+            o.value = '"default"' AND o.key <> ALL (vtq._notice_options())
             OR o.value = 'null' AND o.key <> ALL ('{timeout,aging,archive_retention,attempts_retention,dlq_retention,on_dead}')
         )
     );

@@ -130,6 +130,9 @@ DECLARE
     notice_queue text := coalesce((
         SELECT vtq._notice_queue(q.options -> 'on_dead') FROM vtq._queue AS q WHERE q.queue = _grants.queue
     ), '_nobody');
+    redrive_queue text := coalesce((
+        SELECT nullif(vtq._notice_queue(q.options -> 'on_redrive'), notice_queue) FROM vtq._queue AS q WHERE q.queue = _grants.queue
+    ), '_nobody');
 BEGIN
     IF queue IS NULL THEN
         RETURN QUERY
@@ -180,6 +183,9 @@ BEGIN
             ('{work,operate}', notice_queue, '{SELECT,INSERT,UPDATE,DELETE}'),
             ('{work,operate}', notice_queue || '_archive', '{SELECT,INSERT}'),
             ('{work,operate}', notice_queue || '_attempts', '{SELECT,UPDATE}'),
+            ('{operate}', redrive_queue, '{SELECT,INSERT,UPDATE,DELETE}'),
+            ('{operate}', redrive_queue || '_archive', '{SELECT,INSERT}'),
+            ('{operate}', redrive_queue || '_attempts', '{SELECT,UPDATE}'),
             ('{operate}', queue, '{SELECT,INSERT,UPDATE,DELETE}'),
             ('{operate}', queue || '_dlq', '{SELECT,INSERT,UPDATE,DELETE}'),
             ('{operate}', queue || '_attempts', '{SELECT,INSERT,UPDATE,DELETE}'),

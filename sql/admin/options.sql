@@ -30,7 +30,7 @@ COMMENT ON FUNCTION vtq.queue_options(text) IS 'Returns a queue''s effective opt
 -- vtq.set_queue: changes options of a queue. They apply immediately, also to queued messages.
 --   queue    queue name
 --   options  the options to change. A JSON null means "none" for timeout, aging and the retentions, and resets any other
---            option. "default" resets any option except on_dead, where it is the name of a queue
+--            option. "default" resets any option except on_dead and on_redrive, where it names a queue
 --   returns  all effective options
 --   writes   vtq._queue; vtq.<queue> if a key_rate changes; an overflow partition when auto_ddl is turned off
 --   raises   VT001, 22023; VT005 if queued messages have a priority that would be removed
@@ -92,6 +92,7 @@ AS $$
     SELECT jsonb '{
         "visibility_timeout": "30 s",
         "max_attempts": 5,
+        "max_unstarted": 5,
         "backoff": {"kind": "exponential", "base": 5, "max": 300, "jitter": 0.15},
         "timeout": "15 min",
         "on_ack": "archive",
@@ -102,6 +103,7 @@ AS $$
         "exclusive_limit": 1,
         "group_on_dead": "continue",
         "on_dead": null,
+        "on_redrive": null,
         "max_in_flight": null,
         "rate": null,
         "key_rate": null,
@@ -133,7 +135,7 @@ BEGIN
     IF contradiction IS NOT NULL THEN
         RAISE EXCEPTION 'options of queue "%" contradict each other: %', queue, contradiction USING ERRCODE = '22023';
     END IF;
-    PERFORM vtq._check_on_dead(queue, options -> 'on_dead');
+    PERFORM vtq._check_notice_queue(queue, n.option, n.to_queue) FROM vtq._notice_queues(options) AS n;
     IF EXISTS (SELECT FROM vtq.shard()) THEN
         PERFORM vtq._reject_limits(queue, resolved);
     END IF;
@@ -237,6 +239,8 @@ BEGIN
     broken := CASE
         WHEN NOT vtq._is_integer(resolved -> 'max_attempts', 1, 32767)
             THEN format('max_attempts is %s, but must be a whole number from 1 to 32767, including the first attempt', resolved -> 'max_attempts')
+        WHEN NOT vtq._is_integer(resolved -> 'max_unstarted', 1, 32767)
+            THEN format('max_unstarted is %s, but must be a whole number from 1 to 32767: it limits consecutive deliveries that never started', resolved -> 'max_unstarted')
         WHEN NOT (resolved -> 'on_ack') IN ('"archive"', '"delete"')
             THEN format('on_ack is %s, but must be "archive" or "delete"', resolved -> 'on_ack')
         WHEN NOT vtq._is_integer(resolved -> 'exclusive_limit', 1, 10000)
@@ -249,11 +253,6 @@ BEGIN
             THEN format('key_rate is %s, but must be null or {"limit": from 1 to 1000000, "interval": a duration from 1 ms to 365 days}', resolved -> 'key_rate')
         WHEN NOT (resolved -> 'group_on_dead') IN ('"continue"', '"pause"')
             THEN format('group_on_dead is %s, but must be "continue" or "pause"', resolved -> 'group_on_dead')
-        WHEN jsonb_typeof(resolved -> 'on_dead') NOT IN ('null', 'string')
-            AND CASE jsonb_typeof(resolved -> 'on_dead') WHEN 'object' THEN
-                jsonb_typeof(resolved #> '{on_dead,queue}') = 'string' AND (resolved -> 'on_dead') - '{queue,every}'::text[] = '{}'
-            END IS NOT TRUE
-            THEN format('on_dead is %s, but must be null, the name of a queue, or {"queue": its name, "every": a duration}', resolved -> 'on_dead')
         WHEN not_boolean IS NOT NULL
             THEN format('%s is %s, but must be true or false', not_boolean, resolved -> not_boolean)
         WHEN coalesce(lower(resolved ->> 'visibility_timeout'), 'none') = 'none'
@@ -265,10 +264,10 @@ BEGIN
         RAISE EXCEPTION 'option %', broken USING ERRCODE = '22023';
     END IF;
     -- These calls only validate: each raises an error for an invalid value.
+    PERFORM vtq._check_notice_option(o, resolved -> o) FROM unnest(vtq._notice_options()) AS o;
     PERFORM vtq._seconds('visibility_timeout', resolved -> 'visibility_timeout', interval '1 ms', interval '12 hours'),
         vtq._seconds('timeout', resolved -> 'timeout', interval '1 ms', interval '365 days'),
         vtq._seconds('aging', resolved -> 'aging', interval '1 ms', interval '36500 days'),
-        vtq._seconds('every', resolved #> '{on_dead,every}', interval '1 second', interval '365 days'),
         vtq._seconds(r, resolved -> r, interval '1 second', interval '36500 days')
     FROM unnest(ARRAY['archive_retention', 'attempts_retention', 'dlq_retention']) AS r;
     RETURN resolved || jsonb_build_object(
@@ -331,10 +330,10 @@ BEGIN
         RAISE EXCEPTION 'queue "%" has no on_dead option', queue
             USING ERRCODE = '22023', HINT = format('Set it: SELECT vtq.set_queue(%L, ''{"on_dead": "alerts"}'');', queue);
     END IF;
-    PERFORM vtq.send(to_queue, vtq._notice(queue, 0, jsonb_build_object(
+    PERFORM vtq.send(to_queue, vtq._complete_notice(on_dead, vtq._notice(queue, 0, jsonb_build_object(
         'reason', 'by_operator', 'cause', '00000000', 'attempts', 1, 'error_class', 'Trial',
         'error_message', 'this is a test of on_dead; no message was dead-lettered', 'dead_lettered_at', vtq._iso(clock_timestamp())
-    )));
+    ))));
     RETURN to_queue;
 END;
 $$;
@@ -342,7 +341,7 @@ $$;
 COMMENT ON FUNCTION vtq.try_on_dead(text)
     IS 'Sends a test notice to the queue that the option on_dead names: SELECT vtq.try_on_dead(''orders'').';
 
--- vtq._notice_sender: the first queue whose option on_dead names this queue; null if there is none.
+-- vtq._notice_sender: the first queue that sends notices to this queue; null if there is none.
 --   queue    queue name
 CREATE OR REPLACE FUNCTION vtq._notice_sender(queue text)
 RETURNS text
@@ -351,32 +350,51 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     SELECT q.queue FROM vtq._queue AS q
-    WHERE vtq._notice_queue(q.options -> 'on_dead') = $1
+    WHERE q.options ?| vtq._notice_options() AND $1 IN (SELECT n.to_queue FROM vtq._notice_queues(q.options) AS n)
     ORDER BY q.queue
     LIMIT 1
 $$;
 
--- vtq._check_on_dead: checks the option on_dead of a queue.
---   queue    queue name
---   on_dead  null, the name of a queue, or {"queue", "every"} for at most one notice per cause in that interval
+-- vtq._check_notice_option: checks the form of on_dead or on_redrive.
+--   value    null, the name of a queue, or an object with "queue". Its "every" allows one notice per cause in that
+--            interval, and its "chat" adds the text for a chat service
+--   raises   22023 with the rule
+CREATE OR REPLACE FUNCTION vtq._check_notice_option(option text, value jsonb)
+RETURNS void
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF jsonb_typeof(value) IN ('null', 'string') THEN
+        RETURN;
+    END IF;
+    IF (CASE WHEN jsonb_typeof(value -> 'queue') = 'string' THEN
+        value - '{queue,every,chat}'::text[] = '{}' AND jsonb_typeof(coalesce(value -> 'chat', 'false')) = 'boolean'
+    END) IS NOT TRUE THEN
+        RAISE EXCEPTION 'option % is %, but must be null, the name of a queue, or {"queue": its name, "every": a duration, "chat": true or false}',
+            option, value USING ERRCODE = '22023';
+    END IF;
+    PERFORM vtq._seconds('every', value -> 'every', interval '1 second', interval '365 days');
+END;
+$$;
+
+-- vtq._check_notice_queue: checks the queue that on_dead or on_redrive names.
 --   raises   22023 with the rule; VT001 for a queue that does not exist
--- A queue that receives notices may not have on_dead itself, so a dead-lettered notice causes no further notice.
-CREATE OR REPLACE FUNCTION vtq._check_on_dead(queue text, on_dead jsonb)
+-- A queue that receives notices may send none itself, so a dead-lettered notice causes no further notice.
+CREATE OR REPLACE FUNCTION vtq._check_notice_queue(queue text, option text, to_queue text)
 RETURNS void
 LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    to_queue text := vtq._notice_queue(on_dead);
-    from_queue text := vtq._notice_sender(queue);
+    receiver CONSTANT vtq._queue := vtq._setting(to_queue);
+    from_queue CONSTANT text := vtq._notice_sender(queue);
 BEGIN
-    IF to_queue IS NULL THEN
-        RETURN;
-    END IF;
-    PERFORM vtq._setting(to_queue);
-    IF to_queue = queue OR from_queue IS NOT NULL OR EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = to_queue AND q.options -> 'on_dead' <> 'null') THEN
-        RAISE EXCEPTION 'option on_dead of queue "%" cannot be "%": a queue that receives notices must not have on_dead itself%', queue, to_queue,
+    IF to_queue = queue OR from_queue IS NOT NULL OR EXISTS (SELECT FROM vtq._notice_queues(receiver.options)) THEN
+        RAISE EXCEPTION 'option % of queue "%" cannot be "%": a queue that receives notices must not have on_dead itself, or on_redrive%',
+            option, queue, to_queue,
             CASE WHEN from_queue IS NULL THEN '' ELSE format(', and queue "%s" sends notices to "%s"', from_queue, queue) END USING ERRCODE = '22023';
     END IF;
 END;

@@ -75,7 +75,7 @@ COMMENT ON FUNCTION vtq.create_queue(text, jsonb)
 -- vtq.drop_queue: drops a queue with its queued messages, dead letters, archive and attempts.
 --   queue    queue name
 --   returns  false if the queue did not exist
---   raises   22023, 40001; VT005 while another queue's option on_dead names this queue
+--   raises   22023, 40001; VT005 while another queue's option on_dead or on_redrive names this queue
 CREATE OR REPLACE FUNCTION vtq.drop_queue(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -84,6 +84,7 @@ SET client_min_messages = warning
 AS $$
 DECLARE
     from_queue text;
+    option text;
     function regprocedure;
     batch_ids bigint[];
     child_batch_ids bigint[] := '{}';
@@ -93,8 +94,9 @@ BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.queue.' || queue, 0));
     from_queue := vtq._notice_sender(queue);
     IF from_queue IS NOT NULL THEN
-        RAISE EXCEPTION 'queue "%" cannot be dropped: option on_dead of queue "%" refers to it', queue, from_queue
-            USING ERRCODE = 'VT005', HINT = format('Remove the option: SELECT vtq.set_queue(%L, ''{"on_dead": null}'');', from_queue);
+        option := (SELECT min(n.option) FROM vtq._notice_queues((vtq._setting(from_queue)).options) AS n WHERE n.to_queue = queue);
+        RAISE EXCEPTION 'queue "%" cannot be dropped: option % of queue "%" refers to it', queue, option, from_queue
+            USING ERRCODE = 'VT005', HINT = format('Remove the option: SELECT vtq.set_queue(%L, ''{"%s": null}'');', from_queue, option);
     END IF;
     DELETE FROM vtq._queue AS q WHERE q.queue = drop_queue.queue;
     IF NOT FOUND THEN

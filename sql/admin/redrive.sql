@@ -358,6 +358,7 @@ BEGIN
     PERFORM vtq._save_for_undo(
         queue, CASE WHEN is_patch THEN 'patch' ELSE 'redrive' END, moved.old_ids, act, filter, to_queue, moved.new_ids
     );
+    PERFORM vtq._send_redrive_notices(queue, moved.old_ids, to_queue, moved.new_ids);
     PERFORM vtq._remove_dead_letters(queue, moved.old_ids, 'redriven');
     IF change ->> 'from_step' IS NULL THEN
         PERFORM vtq._end_runs(discarded_ids, act);

@@ -50,7 +50,7 @@ BEGIN
     PERFORM vtq._require_visible_rows(queue, ARRAY(SELECT t.name FROM vtq._shared_tables() AS t WHERE t.on_rename = 'follow'));
     -- Batches may still count on a lost queue that had the new name.
     PERFORM vtq._drop_lost_members(new_name);
-    PERFORM vtq._release_name(queue, EXISTS (SELECT FROM vtq._result AS r WHERE r.queue = queue));
+    PERFORM vtq._release_name(queue, EXISTS (SELECT FROM vtq._writable_result AS r WHERE r.queue = queue AND vtq._is_requested(r.keep)));
     FOR statement IN SELECT s FROM vtq._renamings(queue, new_name, tables) AS s LOOP
         EXECUTE statement;
     END LOOP;
@@ -149,11 +149,15 @@ BEGIN
     INSERT INTO vtq._former AS f (name, queue, forwarded_since) VALUES (queue, new_name, clock_timestamp())
     ON CONFLICT (name) DO UPDATE SET queue = excluded.queue, forwarded_since = excluded.forwarded_since;
     UPDATE vtq._queue AS q
-    SET options = jsonb_set(
-        q.options, CASE jsonb_typeof(q.options -> 'on_dead') WHEN 'object' THEN '{on_dead,queue}' ELSE '{on_dead}' END::text[],
-        to_jsonb(new_name)
+    SET options = q.options || (
+        SELECT jsonb_object_agg(n.option, CASE jsonb_typeof(q.options -> n.option)
+            WHEN 'object' THEN jsonb_set(q.options -> n.option, '{queue}', to_jsonb(new_name))
+            ELSE to_jsonb(new_name)
+        END)
+        FROM vtq._notice_queues(q.options) AS n
+        WHERE n.to_queue = queue
     )
-    WHERE vtq._notice_queue(q.options -> 'on_dead') = queue;
+    WHERE queue IN (SELECT n.to_queue FROM vtq._notice_queues(q.options) AS n);
 END;
 $$;
 

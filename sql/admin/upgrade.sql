@@ -2,7 +2,8 @@
 -- subscriber running.
 
 -- vtq._drop_unused_functions: drops the private functions that the previous release no longer defined and that nothing calls.
---   names, digests   the functions of this release: qualified name and SHA-256 of the body, as parallel arrays
+--   names, digests   the functions of this release: qualified name and digest of the body, as parallel arrays.
+--                    crates/vtq/src/migrate/digest.rs defines the digest
 --   is_installed     whether this transaction has installed them. Queues still have their old functions then, so only
 --                    ambiguous overloads are dropped
 --   writes   pg_proc
@@ -21,7 +22,9 @@ DECLARE
         FROM unnest(names, digests) AS f (name, digest)
         JOIN pg_catalog.pg_proc AS p
             ON p.proname = split_part(f.name, '.', 2)::name AND p.pronamespace = to_regnamespace(split_part(f.name, '.', 1))
-        WHERE encode(sha256(convert_to(p.prosrc, 'UTF8')), 'hex') = f.digest
+        WHERE (encode(sha256(convert_to(p.prosrc, 'UTF8')), 'hex') = left(f.digest, 64) OR right(f.digest, 64) = encode(sha256(convert_to(
+            translate(regexp_replace(p.prosrc, '^[ ' || chr(9) || ']*-{2}.*', '', 'gn'), ' ' || chr(9) || chr(10) || chr(13), ''), 'UTF8'
+        )), 'hex'))
             -- An old overload may have the same body as the current function.
             AND (NOT is_installed OR age(p.xmin) <= 0)
     );

@@ -29,7 +29,7 @@ BEGIN
     PERFORM vtq._setting(queue);
     RETURN QUERY EXECUTE format($sql$
         SELECT a.read_ct, a.attempt, a.outcome, a.started_at, a.ended_at, a.vt, a.reason, a.error_class,
-            a.error_code, a.error_message, a.error_detail, a.worker
+            vtq._handler_code(a.error_code), a.error_message, a.error_detail, a.worker
         FROM vtq.%1$I AS a
         WHERE a.msg_id = $1
         ORDER BY a.read_ct
@@ -223,3 +223,15 @@ AS $$ SELECT CASE WHEN error ->> 'outcome' IN ('panicked', 'timed_out') THEN err
 CREATE OR REPLACE FUNCTION vtq._unknown_error_fields(error jsonb)
 RETURNS jsonb LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT error - '{outcome,class,code,message,detail,worker}'::text[] $$;
+
+-- vtq._unknown_kind_code: the error_code of a delivery that a worker has deferred for lack of a handler.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._unknown_kind_code()
+RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT 'vtq_unknown_kind' $$;
+
+-- vtq._handler_code: a stored error_code, if it belongs to an error. A deferral must not hide a job's last error.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._handler_code(error_code text)
+RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT nullif(error_code, vtq._unknown_kind_code()) $$;

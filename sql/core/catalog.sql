@@ -113,3 +113,22 @@ BEGIN
     RETURN queue;
 END;
 $$;
+
+-- vtq._max_unstarted: the effective option max_unstarted of a queue. Only a lost delivery needs it, so it has no column.
+CREATE OR REPLACE FUNCTION vtq._max_unstarted(queue text)
+RETURNS integer
+LANGUAGE plpgsql
+STABLE
+PARALLEL SAFE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    given jsonb := (SELECT q.options -> 'max_unstarted' FROM vtq._queue AS q WHERE q.queue = _max_unstarted.queue);
+BEGIN
+    -- A role whose privileges were granted by hand may lack this one.
+    IF given IS NULL AND has_table_privilege('vtq._default', 'SELECT') THEN
+        given := (SELECT d.options -> 'max_unstarted' FROM vtq._default AS d);
+    END IF;
+    RETURN coalesce(given, vtq._default_options() -> 'max_unstarted')::integer;
+END;
+$$;

@@ -237,7 +237,7 @@ BEGIN
                 SELECT a.attempt, a.ended_at, a.error_class, a.error_code, a.error_message, a.error_detail, a.worker
                 FROM vtq.%3$I AS a
                 WHERE a.msg_id = r.msg_id
-                    AND coalesce(a.error_class, a.error_code, a.error_message, a.error_detail) IS NOT NULL
+                    AND coalesce(a.error_class, vtq._handler_code(a.error_code), a.error_message, a.error_detail) IS NOT NULL
                     AND a.read_ct > coalesce((
                         SELECT max(b.read_ct)
                         FROM vtq.%3$I AS b

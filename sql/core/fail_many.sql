@@ -24,12 +24,15 @@ DECLARE
     d record;
     ended record;
 BEGIN
-    SELECT array_agg(r.msg_id) AS msg_ids, array_agg(r.read_ct) AS read_cts, array_agg(r.verb) AS actions, array_agg(r.error) AS errors,
+    SELECT array_agg(r.msg_id) AS msg_ids, array_agg(r.read_ct) AS read_cts, array_agg(r.verb) AS actions,
+        array_agg(CASE WHEN r.lacks_handler THEN jsonb_build_object('code', vtq._unknown_kind_code()) ELSE r.error END) AS errors,
         -- The handler has already returned and cannot receive an error, so an excessive wait is capped.
         array_agg(make_interval(secs => CASE WHEN r.wait > 36500 * 86400.0::float8 THEN 36500 * 86400.0::float8 ELSE r.wait END)) AS waits,
         array_agg(r.reason) AS reasons
     INTO d
-    FROM jsonb_to_recordset(deliveries) AS r (msg_id bigint, read_ct integer, verb text, error jsonb, wait double precision, reason text);
+    FROM jsonb_to_recordset(deliveries) AS r (
+        msg_id bigint, read_ct integer, verb text, error jsonb, wait double precision, reason text, lacks_handler boolean
+    );
     IF d.msg_ids IS NULL THEN
         RETURN;
     END IF;

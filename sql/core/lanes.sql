@@ -243,3 +243,25 @@ BEGIN
     END;
 END;
 $$;
+
+-- vtq._rejoin_lane: makes a message leave its position and its slot, and arrive again at a later time.
+--   msg_id   a message in a lane, locked by the caller and not leased
+--   writes   vtq.<queue>
+--   index    primary key
+CREATE OR REPLACE FUNCTION vtq._rejoin_lane(queue text, msg_id bigint, due timestamptz)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    removed vtq._removal[];
+BEGIN
+    EXECUTE format('SELECT ARRAY[vtq._removal_of(m)] FROM vtq.%I AS m WHERE m.msg_id = $1', queue) INTO removed USING msg_id;
+    EXECUTE format($sql$
+        UPDATE vtq.%I AS m SET (arrives_at, ready_at, vt, lane_place) = ($2, 'infinity', 'infinity', NULL) WHERE m.msg_id = $1
+    $sql$, queue) USING msg_id, due;
+    PERFORM vtq._after_removal(queue, removed, 'postponed');
+END;
+$$;

@@ -1,9 +1,9 @@
--- The option on_dead: a notice of each new dead letter is sent to another queue, in the same transaction.
+-- The options on_dead and on_redrive: a notice of each new or retried dead letter is sent to another queue, in the same transaction.
 
--- vtq._send_dead_letter_notices: sends notices of new dead letters to the queue that on_dead names.
+-- vtq._send_dead_letter_notices: sends notices of dead letters to the queue that an option names.
 --   queue    queue name
---   msg_ids  the dead letters, which have just been written
---   on_dead  the option on_dead of the queue, not null; see vtq._check_on_dead
+--   msg_ids  the dead letters, which have just been written, or are about to be removed
+--   on_dead  the option's value, not null; see vtq._check_notice_option and vtq._send_redrive_notices
 --   writes   the queue that on_dead names
 -- A message must reach the dead letters even if its notice cannot be sent, so a failure here is only a WARNING.
 CREATE OR REPLACE FUNCTION vtq._send_dead_letter_notices(queue text, msg_ids bigint[], on_dead jsonb)
@@ -13,6 +13,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     to_queue text := vtq._notice_queue(on_dead);
+    option text := CASE WHEN on_dead -> 'new_ids' IS NULL THEN 'on_dead' ELSE 'on_redrive' END;
 BEGIN
     PERFORM vtq._send_notices(queue, msg_ids, on_dead);
     IF NOT vtq._reserve_subtransactions() THEN
@@ -25,9 +26,9 @@ WHEN OTHERS THEN
     IF SQLSTATE ~ '^40' THEN
         RAISE;
     END IF;
-    RAISE WARNING 'queue "%" cannot send an on_dead notice to queue "%" for %: %', queue, to_queue,
+    RAISE WARNING 'queue "%" cannot send an % notice to queue "%" for %: %', queue, option, to_queue,
         vtq._number(cardinality(msg_ids), 'message'), SQLERRM
-        USING ERRCODE = 'VT004', HINT = format('To turn notices off, run: SELECT vtq.set_queue(%L, ''{"on_dead": null}'');', queue);
+        USING ERRCODE = 'VT004', HINT = format('To turn notices off, run: SELECT vtq.set_queue(%L, ''{"%s": null}'');', queue, option);
 END;
 $$;
 
@@ -46,9 +47,9 @@ DECLARE
     notice jsonb;
 BEGIN
     EXECUTE format($sql$
-        SELECT array_agg(vtq._notice($2, d.msg_id, d.headers -> 'vtq_dead_letter') ORDER BY d.msg_id)
+        SELECT array_agg(vtq._complete_notice($3, vtq._notice($2, d.msg_id, d.headers -> 'vtq_dead_letter')) ORDER BY d.msg_id)
         FROM vtq.%I AS d WHERE d.msg_id = ANY ($1)
-    $sql$, queue || '_dlq') INTO notices USING msg_ids, queue;
+    $sql$, queue || '_dlq') INTO notices USING msg_ids, queue, on_dead;
     IF every IS NULL THEN
         PERFORM vtq.send_batch(to_queue, notices);
         RETURN;
@@ -58,8 +59,8 @@ BEGIN
     LOOP
         -- unique_for suppresses further notices of the same cause for this long after the first was handled.
         PERFORM vtq.send(
-            to_queue, notice, unique_key => vtq._local_key(format('%s %s', queue, notice ->> 'cause')), unique_for => every,
-            on_conflict => 'skip'
+            to_queue, notice, unique_key => vtq._local_key(format('%s %s%s', queue, notice ->> 'cause', ' ' || (notice ->> 'event'))),
+            unique_for => every, on_conflict => 'skip'
         );
     END LOOP;
 END;
@@ -82,7 +83,7 @@ AS $$
 $$;
 
 -- vtq._notice_queue: the queue that an option on_dead names; null for none.
---   on_dead  as in vtq._check_on_dead
+--   on_dead  as in vtq._check_notice_option
 CREATE OR REPLACE FUNCTION vtq._notice_queue(on_dead jsonb)
 RETURNS text
 LANGUAGE sql
@@ -90,4 +91,82 @@ IMMUTABLE
 SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT coalesce(on_dead ->> 'queue', on_dead #>> '{}')
+$$;
+
+-- vtq._notice_options: the options that name a queue for notices.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._notice_options()
+RETURNS text[] LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT ARRAY['on_dead', 'on_redrive'] $$;
+
+-- vtq._notice_queues: the queues that receive the notices of a queue with these options.
+CREATE OR REPLACE FUNCTION vtq._notice_queues(options jsonb)
+RETURNS TABLE (option text, to_queue text)
+LANGUAGE sql
+IMMUTABLE
+ROWS 2
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT o.name, vtq._notice_queue(options -> o.name) FROM unnest(vtq._notice_options()) AS o (name) WHERE options -> o.name <> 'null'
+$$;
+
+-- vtq._send_redrive_notices: sends notices of retried dead letters, if their queue has the option on_redrive.
+--   old_ids, new_ids   the dead letters, which still exist, and their IDs in to_queue, paired by position
+--   writes   the queue that on_redrive names
+CREATE OR REPLACE FUNCTION vtq._send_redrive_notices(queue text, old_ids bigint[], to_queue text, new_ids bigint[])
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    option jsonb := nullif((vtq._setting(queue)).options -> 'on_redrive', 'null');
+BEGIN
+    IF option IS NULL OR old_ids = '{}' THEN
+        RETURN;
+    ELSIF jsonb_typeof(option) = 'string' THEN
+        option := jsonb_build_object('queue', option);
+    END IF;
+    PERFORM vtq._send_dead_letter_notices(queue, old_ids, option || jsonb_build_object(
+        'to_queue', to_queue, 'new_ids', (SELECT jsonb_object_agg(i.old_id, i.new_id) FROM unnest(old_ids, new_ids) AS i (old_id, new_id))
+    ));
+END;
+$$;
+
+-- vtq._complete_notice: adds the keys of a retry, and those for chat services, to a notice.
+--   option   as on_dead in vtq._send_dead_letter_notices
+-- Slack shows "text", and Discord shows "content", which may have 2000 characters. An error may quote a stranger's input.
+-- So it stays inside a code block, and loses the characters that begin a mention.
+CREATE OR REPLACE FUNCTION vtq._complete_notice(option jsonb, notice jsonb)
+RETURNS jsonb
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    new_id CONSTANT jsonb := option -> 'new_ids' -> (notice ->> 'msg_id');
+    error text;
+    content text;
+BEGIN
+    IF new_id IS NOT NULL THEN
+        notice := notice || jsonb_build_object(
+            'event', 'redriven', 'to_queue', option -> 'to_queue', 'new_msg_id', new_id, 'redriven_at', vtq._iso(clock_timestamp()),
+            'explain', format('vtq explain %s/%s', option ->> 'to_queue', new_id)
+        );
+    END IF;
+    IF option -> 'chat' IS DISTINCT FROM 'true' THEN
+        RETURN notice;
+    END IF;
+    error := concat_ws(': ', notice ->> 'reason', notice ->> 'error_class', notice ->> 'error_message');
+    error := replace(replace(replace(left(error, 700), '@', '(at)'), '<!', '< !'), '`', chr(39));
+    content := concat_ws(chr(10),
+        format(
+            'Job `%s/%s` was %s. Details: `%s`', notice ->> 'queue', notice ->> 'msg_id',
+            CASE WHEN new_id IS NULL THEN 'dead-lettered' ELSE 'retried from the dead letters' END, notice ->> 'explain'
+        ),
+        '```', left(error, 500) || CASE WHEN length(error) > 500 THEN '...' ELSE '' END, '```'
+    );
+    RETURN notice || jsonb_build_object(
+        'text', replace(replace(replace(content, '&', '&amp;'), '<', '&lt;'), '>', '&gt;'), 'content', content
+    );
+END;
 $$;

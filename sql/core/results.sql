@@ -2,6 +2,8 @@
 --
 -- A request sets is_awaited on the message, so every way out of the queue reaches vtq._end_results. A result is pending for
 -- as long as its message is queued. That is derived and never stored, so a redrive or an undo needs no further step.
+--
+-- A scheduled run without a request has is_awaited = false, and a row whose keep is 0. That row stores only how the run ended.
 
 -- vtq.request_result: asks for the result of a queued message. Call it in the transaction of the send.
 --   queue, msg_id   the message. If it is no longer queued, nothing changes
@@ -122,7 +124,9 @@ BEGIN
         FROM (SELECT DISTINCT u.msg_id, (u.msg_id <= $3) IS TRUE AS is_foreign FROM unnest($2) AS u (msg_id) WHERE u.msg_id IS NOT NULL) AS i
         LEFT JOIN LATERAL (SELECT q.msg_id, q.is_awaited FROM vtq.%I AS q WHERE q.msg_id = i.msg_id AND NOT i.is_foreign OFFSET 0) AS m ON true
         LEFT JOIN LATERAL (
-            SELECT s.* FROM vtq._readable_result AS s WHERE s.queue = $1 AND s.msg_id = i.msg_id AND m.msg_id IS NULL AND NOT i.is_foreign OFFSET 0
+            SELECT s.* FROM vtq._readable_result AS s
+            WHERE s.queue = $1 AND s.msg_id = i.msg_id AND m.msg_id IS NULL AND NOT i.is_foreign AND vtq._is_requested(s.keep)
+            OFFSET 0
         ) AS r ON true
         ORDER BY i.msg_id
     $sql$, name) USING name, msg_ids, CASE WHEN name = queue THEN vtq._last_foreign_id(name) END;
@@ -276,7 +280,7 @@ AS $$
 BEGIN
     UPDATE vtq._writable_result AS r
     SET result = result, error = 'the message is done, but ' || error, state = CASE WHEN error IS NULL THEN 'done' ELSE 'invalid_result' END
-    WHERE r.queue = queue AND r.msg_id = msg_id AND (result IS NOT NULL OR error IS NOT NULL);
+    WHERE r.queue = queue AND r.msg_id = msg_id AND (result IS NOT NULL OR error IS NOT NULL) AND vtq._is_requested(r.keep);
     IF FOUND THEN
         PERFORM vtq._store_child_result(queue, msg_id, result, error);
     END IF;
@@ -300,7 +304,7 @@ AS $$
 #variable_conflict use_column
 DECLARE
     at timestamptz := clock_timestamp();
-    new_state text := CASE reason WHEN 'dead_lettered' THEN 'dead' WHEN 'redriven' THEN 'moved' ELSE reason END;
+    new_state text := vtq._state_after(reason);
     sentence text := 'the message was ' || CASE new_state
         WHEN 'done' THEN NULL
         WHEN 'dead' THEN 'dead-lettered'
@@ -351,6 +355,46 @@ BEGIN
     END IF;
 END;
 $$;
+
+-- vtq._end_tracked_runs: records how scheduled runs without a request have left the queue. A purged dead letter stays dead.
+--   reason   as in vtq._after_removal
+--   writes   vtq._result
+--   index    _result_pk
+CREATE OR REPLACE FUNCTION vtq._end_tracked_runs(queue text, msg_ids bigint[], reason text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    id bigint;
+BEGIN
+    -- A role whose privileges were granted by hand must still be able to acknowledge. The outcome is then unknown.
+    IF reason = 'postponed'
+        OR NOT has_table_privilege('vtq._writable_result', 'SELECT') OR NOT has_table_privilege('vtq._writable_result', 'UPDATE')
+    THEN
+        RETURN;
+    END IF;
+    FOREACH id IN ARRAY msg_ids LOOP
+        UPDATE vtq._writable_result AS r SET state = vtq._state_after(reason), ended_at = clock_timestamp()
+        WHERE r.queue = queue AND r.msg_id = id AND (r.state = 'dead' AND reason = 'purged') IS NOT TRUE;
+    END LOOP;
+END;
+$$;
+
+-- vtq._state_after: the state of a result after a removal with this reason.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._state_after(reason text)
+RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT CASE reason WHEN 'dead_lettered' THEN 'dead' WHEN 'redriven' THEN 'moved' ELSE reason END $$;
+
+-- vtq._is_requested: whether a sender has asked for the result that has this keep.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._is_requested(keep interval)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT keep > interval '0' $$;
 
 -- vtq._notify_waiters: notifies the waiters of messages, also under the former names that they may still use.
 --   writes   nothing; NOTIFY vtq_result, unless the transaction has set vtq.notify to off

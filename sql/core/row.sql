@@ -19,7 +19,7 @@
 --   next_ids              messages that the next read would make heads: see vtq._next_in_lanes
 --   returns  ready · in_flight · delayed · retrying · waiting, for its turn in a lane · exhausted · expired · superseded
 -- A delivery that expires before it starts is not an attempt. Such deliveries are counted in unstarted_ct, which is reset
--- when an outcome is recorded. They are added to the attempts when max_attempts is checked, and five of them always
+-- when an outcome is recorded. They are added to the attempts when max_attempts is checked, and max_unstarted of them
 -- exhaust the message. So a crash loop ends, and a message that crashes its worker starts at most max_attempts times.
 -- suspects.sql counts the crashes of handler processes in the same way.
 CREATE OR REPLACE FUNCTION vtq._state(m anyelement, queue text, max_attempts integer, at timestamptz, next_ids bigint[] DEFAULT '{}')
@@ -32,7 +32,7 @@ AS $$
             WHEN vtq._attempt(m) = 0 THEN 'delayed'
             ELSE 'retrying'
         END
-        WHEN vtq._is_exhausted(m, max_attempts) THEN 'exhausted'
+        WHEN vtq._has_no_delivery_left(m, queue, max_attempts) THEN 'exhausted'
         WHEN vtq._deadline(m) <= at THEN 'expired'
         WHEN vtq._is_superseded(m, queue) THEN 'superseded'
         ELSE 'ready'
@@ -184,15 +184,15 @@ CREATE OR REPLACE FUNCTION vtq._was_delivered(m anyelement)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT m.read_ct > 0 $$;
 
--- vtq._is_exhausted: whether the message has no delivery left.
---   max_attempts   the queue's limit
-CREATE OR REPLACE FUNCTION vtq._is_exhausted(m anyelement, max_attempts integer)
-RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+-- vtq._has_no_delivery_left: whether the message is exhausted once its lease has ended.
+--   queue, max_attempts   the queue's name and its limit
+CREATE OR REPLACE FUNCTION vtq._has_no_delivery_left(m anyelement, queue text, max_attempts integer)
+RETURNS boolean LANGUAGE sql STABLE PARALLEL SAFE
 AS $$
     -- In the first case, read_ct would overflow.
     SELECT m.read_ct = 2147483647
         OR vtq._attempt(m) >= coalesce(m.max_attempts, max_attempts) - m.unstarted_ct
-        OR m.unstarted_ct >= 4 AND vtq._is_unstarted(m)
+        OR CASE WHEN vtq._is_unstarted(m) THEN m.unstarted_ct + 1 >= vtq._max_unstarted(queue) ELSE false END
 $$;
 
 -- vtq._deadline: the time after which the message is no longer started; null: none.

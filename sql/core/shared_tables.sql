@@ -178,7 +178,7 @@ BEGIN
                 {"to": ["send_unique", "work", "operate"], "on": "_insertable_result", "privileges": ["INSERT"]}
             ],
             "ids": [{"column": "msg_id"}],
-            "lifetime": "Maintenance deletes a result after its retention, which is a day by default."
+            "lifetime": "Maintenance deletes a result after its retention, which is a day by default. A scheduled run's result is deleted with the run."
         },
         {
             "name": "_step", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
@@ -276,7 +276,7 @@ BEGIN
                 {"to": ["plan"], "privileges": ["SELECT", "DELETE"]}
             ],
             "ids": [{"column": "msg_id", "issued_at": "sent_at"}],
-            "lifetime": "Each run deletes the rows of its schedule that are older than a day."
+            "lifetime": "Each run deletes the rows of its schedule that are older than a day, except the latest 20."
         },
         {
             "name": "_subscription", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",

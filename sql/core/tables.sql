@@ -96,7 +96,7 @@ BEGIN
         COMMENT ON COLUMN vtq.%1$I.arrives_at IS 'When the message can be admitted to its lane. Null after admission.';
         COMMENT ON COLUMN vtq.%1$I.retry_until IS 'The message is not retried after this time.';
         COMMENT ON COLUMN vtq.%1$I.batch_id IS 'The batch of which the message is a member. Usually null.';
-        COMMENT ON COLUMN vtq.%1$I.is_awaited IS 'True if a sender has asked for the result; otherwise null.';
+        COMMENT ON COLUMN vtq.%1$I.is_awaited IS 'True if a sender has asked for the result, false if only a schedule records the outcome; otherwise null.';
         COMMENT ON COLUMN vtq.%1$I.progress IS 'The progress that a handler last reported. Usually null.';
         COMMENT ON COLUMN vtq.%1$I.crash_ct IS 'How many handler processes have crashed while they ran this message. Usually null.';
         COMMENT ON COLUMN vtq.%1$I.has_crashed_alone IS 'True if the message has crashed an extra process, or is known to have blocked one; otherwise null.';

@@ -68,7 +68,7 @@ AS $$
                 AND ($4 IS DISTINCT FROM '{in_flight}' OR m.ready_at <= $2)
                 -- So are the rules of these three, which do not depend on the message's lane.
                 AND (
-                    NOT coalesce($4 <@ '{exhausted,expired,superseded}', false) OR 'exhausted' = ANY ($4) AND vtq._is_exhausted(m, $3)
+                    NOT coalesce($4 <@ '{exhausted,expired,superseded}', false) OR 'exhausted' = ANY ($4) AND vtq._has_no_delivery_left(m, %4$L, $3)
                     OR 'expired' = ANY ($4) AND vtq._deadline(m) <= $2 OR 'superseded' = ANY ($4) AND m.is_key_free
                 )
                 AND ($4 IS NULL OR vtq._state(m, %4$L, $3, $2, %2$s) = ANY ($4))
@@ -231,7 +231,7 @@ AS $$
                             SELECT a.vt IS NULL AND a.outcome NOT IN ('late_success', 'late_failure') AS is_dead_lettered
                         ) AS d
                         WHERE a.msg_id = m.msg_id
-                            AND (d.is_dead_lettered OR coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL)
+                            AND (d.is_dead_lettered OR coalesce(a.error_class, vtq._handler_code(a.error_code), a.error_message) IS NOT NULL)
                         ORDER BY a.read_ct DESC
                         LIMIT 1
                     ) AS l

@@ -39,7 +39,7 @@ DECLARE
 BEGIN
     EXECUTE format($sql$
         SELECT r.*, vtq._deadline(r) AS deadline, vtq._attempt(r) AS attempt, vtq._is_leased(r) AS is_leased,
-            vtq._is_exhausted(r, $2) AS is_exhausted, vtq._awaits_turn(r) AS awaits_turn, vtq._due_at(r) AS due_at,
+            vtq._has_no_delivery_left(r, %1$L, $2) AS is_exhausted, vtq._awaits_turn(r) AS awaits_turn, vtq._due_at(r) AS due_at,
             CASE WHEN vtq._awaits_turn(r) THEN r.vt ELSE greatest(r.ready_at, r.vt) END AS visible_at,
             greatest(r.ready_at, nullif(r.vt, 'infinity')) AS next_at,
             vtq._delivery_state(r) AS delivery_state, vtq._worker_no(r) AS worker_no, vtq._is_interrupted(r) AS is_interrupted,

@@ -10,7 +10,7 @@
 -- The period is the last 5 minutes. For a rare kind, it extends back to the last success, up to an hour. A kind is failing
 -- if more attempts failed than succeeded in it, and at least 5 failures belong to two or more messages that are still
 -- queued or dead-lettered. It has recovered once 5 attempts have succeeded after the last minute with a failure.
--- A message that sleeps or waits has got past its failures, and its suspension counts like a success.
+-- A message that sleeps, waits or completes a checkpoint has got past its failures, which counts like a success.
 -- No kind is returned if the whole queue is failing.
 CREATE OR REPLACE FUNCTION vtq.failing_kinds(queue text)
 RETURNS TABLE (
@@ -51,13 +51,17 @@ BEGIN
             SELECT a.msg_id, a.ended_at, coalesce(a.error_class, a.error_code, a.outcome) AS class,
                 vtq._error_line(a.error_class, a.error_message, a.error_code, a.outcome) AS error,
                 coalesce(
-                    (SELECT m.headers ->> 'vtq_kind' FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id AND NOT vtq._has_recovered(m, %1$L, $3)),
+                    (
+                        SELECT m.headers ->> 'vtq_kind' FROM vtq.%1$I AS m
+                        WHERE m.msg_id = a.msg_id AND NOT vtq._has_recovered(m, %1$L, $3)
+                            AND NOT vtq._has_advanced(%1$L, m.msg_id, vtq._step_run(m), a.ended_at)
+                    ),
                     (SELECT d.headers ->> 'vtq_kind' FROM vtq.%2$I AS d WHERE d.msg_id = a.msg_id)
                 ) AS kind
             FROM (SELECT r.* FROM vtq.%3$I AS r WHERE r.ended_at >= $2 ORDER BY r.ended_at DESC LIMIT 5000) AS a
             WHERE vtq._is_failed_attempt(a.outcome) OR vtq._is_failed_try(a.outcome, coalesce(a.error_class, a.error_message))
         ),
-        suspended AS MATERIALIZED (SELECT * FROM vtq._recent_suspensions(%1$L, least($2, $3 - interval '5 min')))
+        suspended AS MATERIALIZED (SELECT * FROM vtq._recent_progress(%1$L, least($2, $3 - interval '5 min')))
         SELECT s.kind, s.since, s.failed_ct, s.done_ct, l.msg_id, l.class, l.error
         FROM jsonb_to_recordset($1) AS s (kind text, from_at timestamptz, since timestamptz, failed_ct bigint, done_ct bigint)
         CROSS JOIN LATERAL (

@@ -92,7 +92,7 @@ BEGIN
         FROM (
             SELECT r.* FROM vtq.%I AS r
             WHERE r.ended_at >= $1 AND r.ended_at < $2
-                AND coalesce(r.error_class, r.error_code, r.error_message) IS NOT NULL
+                AND coalesce(r.error_class, vtq._handler_code(r.error_code), r.error_message) IS NOT NULL
             ORDER BY r.ended_at DESC
             LIMIT 1000
         ) AS a

@@ -338,7 +338,7 @@ $$;
 --   queue, setting   the queue name and its catalogue row
 --   from_at          the start of the period. If over 200 attempts have failed since then, it starts at the 200th latest
 --   returns  failed_ct: failed attempts of messages that are dead-lettered, or still queued without having recovered · done_ct:
---            successes, and suspensions if the queue would otherwise be failing · since: when the failures began · last_error: the class and text of the latest one
+--            successes, and vtq._recent_progress if the queue would otherwise be failing · since: when the failures began · last_error: the class and text of the latest one
 --   index    _<queue>_attempts_age, primary keys
 -- SQL workers report no statistics, so successes come from the archive. Without a readable archive, they are estimated
 -- from the ids: a message that was sent along with the failed ones and no longer exists has succeeded.
@@ -372,7 +372,10 @@ BEGIN
             (array_agg(vtq._error_line(f.error_class, f.error_message, f.error_code, f.outcome) ORDER BY f.ended_at DESC))[1] AS error
         FROM (
             SELECT a.*, coalesce(
-                (SELECT NOT vtq._has_recovered(m, %1$L, $3) FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id),
+                (
+                    SELECT NOT vtq._has_recovered(m, %1$L, $3) AND NOT vtq._has_advanced(%1$L, m.msg_id, vtq._step_run(m), a.ended_at)
+                    FROM vtq.%1$I AS m WHERE m.msg_id = a.msg_id
+                ),
                 (SELECT true FROM vtq.%2$I AS d WHERE d.msg_id = a.msg_id)
             ) AS is_unresolved
             FROM (SELECT r.* FROM vtq.%3$I AS r WHERE r.ended_at >= $1 ORDER BY r.ended_at DESC LIMIT 5000) AS a
@@ -404,7 +407,7 @@ BEGIN
     END IF;
     IF vtq._is_failing(failed_ct, done_ct) THEN
         done_ct := done_ct + (
-            SELECT count(*) FROM vtq._recent_suspensions(queue, CASE WHEN latest.ct = max_rows THEN latest.first_at ELSE from_at END)
+            SELECT count(*) FROM vtq._recent_progress(queue, CASE WHEN latest.ct = max_rows THEN latest.first_at ELSE from_at END)
         );
     END IF;
     IF done_ct > 0 THEN

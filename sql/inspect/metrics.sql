@@ -87,7 +87,7 @@ BEGIN
         -- The error's text is left out: it may quote a message's body, and this column shows in lists of queues.
         'SELECT coalesce(a.error_class, a.error_code, a.outcome)'
         ' FROM (SELECT r.* FROM vtq.%I AS r ORDER BY r.ended_at DESC LIMIT 100) AS a'
-        ' WHERE coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL LIMIT 1', queue || '_attempts'
+        ' WHERE coalesce(a.error_class, vtq._handler_code(a.error_code), a.error_message) IS NOT NULL LIMIT 1', queue || '_attempts'
     ) INTO last_error_class;
     -- A worker's role is not granted SELECT on the sequence.
     IF has_sequence_privilege(format('vtq.%I', '_' || queue || '_seq'), 'SELECT') THEN

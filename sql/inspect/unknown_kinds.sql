@@ -1,11 +1,13 @@
 -- Jobs whose kind no worker handles. Workers defer them for about an hour, and then fail them.
 
 -- vtq._lacked_handler: whether a row a of the attempts table is a delivery to a worker without a handler for its kind.
--- The workers of every release store this reason and this class: see crates/vtq/src/worker/handler/kind.rs.
+-- A deferral has the code, and a failure has the class: see crates/vtq/src/worker/handler/kind.rs.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._lacked_handler(a anyelement)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT (starts_with(a.reason, 'this worker has no handler for ') OR a.error_class = 'UnknownKind') IS TRUE $$;
+AS $$
+    SELECT (a.error_code = vtq._unknown_kind_code() OR a.error_class = 'UnknownKind' OR vtq._is_old_unknown_kind(a.reason)) IS TRUE
+$$;
 
 -- vtq._lacked_handler_sql: whether the last delivery of a message has found no handler.
 --   returns  SQL about a row m of the queue; false for a role that may not read the attempts

@@ -24,6 +24,7 @@ DECLARE
     -- Lanes that may have been waiting for a removed arrival or dead letter.
     blocked_lanes text[];
     awaited_ids bigint[];
+    tracked_ids bigint[];
     batch_ids bigint[];
     changed_ct bigint := 0;
 BEGIN
@@ -37,6 +38,8 @@ BEGIN
         END IF;
         IF r.is_awaited THEN
             awaited_ids := awaited_ids || r.msg_id;
+        ELSIF NOT r.is_awaited THEN
+            tracked_ids := tracked_ids || r.msg_id;
         END IF;
         IF r.stage = 'head' THEN
             head_lanes := head_lanes || r.lane;
@@ -111,9 +114,12 @@ BEGIN
         END IF;
     END IF;
 
-    -- 4. Record how the awaited messages have ended.
+    -- 4. Record how the awaited messages and the scheduled runs have ended.
     IF awaited_ids IS NOT NULL THEN
         PERFORM vtq._end_results('QUEUE', awaited_ids, reason);
+    END IF;
+    IF tracked_ids IS NOT NULL THEN
+        PERFORM vtq._end_tracked_runs('QUEUE', tracked_ids, reason);
     END IF;
 
     IF changed_ct > 0 THEN

@@ -150,7 +150,7 @@ BEGIN
         may_cancel := has_table_privilege(to_regclass(format('vtq.%I', vtq_name)), 'DELETE');
     END IF;
     IF may_cancel THEN
-        EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id IS NOT NULL OR m.is_awaited)', vtq_name) INTO tracked_ids;
+        EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id IS NOT NULL OR m.is_awaited IS NOT NULL)', vtq_name) INTO tracked_ids;
         IF tracked_ids <> '{}' THEN
             EXECUTE format('SELECT FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id FOR UPDATE', vtq_name) USING tracked_ids;
             tracked_ct := vtq._cancel(vtq_name, tracked_ids, 'purged');

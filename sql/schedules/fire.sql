@@ -66,7 +66,9 @@ BEGIN
     -- For a backlog entry the clock stops at the change, so the caller computes the runs that were due then.
     SELECT least(started, (vtq._backlog_head(s) ->> 'replaced_at')::timestamptz),
         CASE WHEN isfinite(s.due_at) THEN s.due_at - started ELSE interval '0' END, s.name, s.revision,
-        e.cron, e.timezone, e.missed, e.missed_cap, e.grace, CASE WHEN isfinite(e.next_at) THEN e.next_at END
+        -- Every worker can parse this stand-in for an interval. vtq._fire replaces the runs that it computes.
+        CASE WHEN vtq._interval_seconds(e.cron) IS NULL THEN e.cron ELSE '@yearly' END,
+        e.timezone, e.missed, e.missed_cap, e.grace, CASE WHEN isfinite(e.next_at) THEN e.next_at END
     FROM vtq._schedule AS s
     CROSS JOIN LATERAL vtq._effective_schedule(s) AS e
     WHERE s.due_at < 'infinity' AND (only_name IS NULL OR s.name = only_name) AND (queues IS NULL OR s.queue = ANY (queues))
@@ -114,10 +116,10 @@ $$;
 --   name, revision, seen_next_at   the schedule as the caller read it; seen_next_at null: not computed yet
 --   ticks       the times of the runs to send, in order
 --   next_at     the first run after the sent and skipped ones; null if there is none
---   skipped_ct  how many runs are skipped
+--   skipped_ct  how many runs are skipped. For an interval, these three arguments are ignored
 --   returns  the runs that this call sent, with their msg_ids. No rows if another worker was first, or if the schedule
 --            has changed meanwhile. A run that the unique key skips has no row, and is counted in overlap_ct
---   writes   vtq.<queue>, vtq._tick, vtq._schedule
+--   writes   vtq.<queue>, vtq._tick, vtq._schedule, vtq._result
 --   index    primary keys
 --   raises   as vtq.send and vtq._fire_as_owner
 -- Only the session that locks the schedule's row fires it, and it updates next_at before it releases the lock. Each run is
@@ -144,6 +146,7 @@ DECLARE
     stored vtq._schedule;
     schedule vtq._schedule;
     is_planner boolean := has_table_privilege('vtq._schedule', 'UPDATE');
+    needs_owner boolean := NOT is_planner;
     sent integer := 0;
     overlapped timestamptz[] := '{}';
     tick timestamptz;
@@ -162,7 +165,14 @@ BEGIN
         END IF;
         schedule := vtq._effective_schedule(stored);
     END IF;
-    IF NOT is_planner OR cardinality(ticks) > 0 AND NOT (
+    IF vtq._interval_seconds(schedule.cron) IS NOT NULL THEN
+        SELECT r.ticks, r.next_at, r.skipped_ct INTO ticks, next_at, skipped_ct
+        FROM vtq._interval_runs(schedule, least(started, (vtq._backlog_head(stored) ->> 'replaced_at')::timestamptz)) AS r;
+    END IF;
+    IF is_planner AND skipped_ct > 0 AND NOT has_table_privilege('vtq._tick', 'INSERT') THEN
+        needs_owner := vtq._missing_grants(stored.queue, current_user::text, 'work'::text) IS NULL;
+    END IF;
+    IF needs_owner OR cardinality(ticks) > 0 AND NOT (
         has_table_privilege('vtq._tick', 'INSERT')
         AND coalesce(CASE
             WHEN vtq._has_keys(schedule) THEN has_table_privilege(to_regclass(format('vtq.%I', schedule.queue)), 'INSERT')
@@ -170,14 +180,24 @@ BEGIN
         END, true)
     ) THEN
         RETURN QUERY
-        SELECT f.* FROM vtq._fire_as_owner(name, revision, seen_next_at, ticks, _fire.next_at, skipped_ct) AS f;
+        SELECT f.* FROM vtq._fire_as_owner(name, revision, seen_next_at, ticks, _fire.next_at, CASE
+            WHEN vtq._interval_seconds(schedule.cron) IS NULL THEN skipped_ct ELSE 0
+        END) AS f;
         RETURN;
     END IF;
+    IF skipped_ct > 0 AND seen_next_at IS NOT NULL THEN
+        PERFORM vtq._record_gap(schedule, skipped_ct);
+    END IF;
     FOREACH tick IN ARRAY ticks LOOP
+        -- After the clock was set back, a run that counted as missed is due again.
+        DELETE FROM vtq._tick AS t WHERE t.name = schedule.name AND t.tick_at = tick AND t.msg_id IS NULL;
         CONTINUE WHEN EXISTS (SELECT FROM vtq._tick AS t WHERE t.name = schedule.name AND t.tick_at = tick);
         run := vtq._send_run(schedule, tick);
-        INSERT INTO vtq._tick (name, tick_at, queue, msg_id, sent_at)
-        VALUES (schedule.name, tick, schedule.queue, run.msg_id, started);
+        INSERT INTO vtq._tick (name, tick_at, queue, msg_id, sent_at, reason, is_tracked)
+        VALUES (
+            schedule.name, tick, schedule.queue, run.msg_id, started, CASE WHEN run.is_skipped THEN 'overlap' ELSE 'sent' END,
+            CASE WHEN run.is_skipped THEN false ELSE vtq._track_run(schedule.queue, run.msg_id) END
+        );
         IF run.is_skipped THEN
             overlapped := overlapped || tick;
             -- sql/README.md defines the fields. The worker logs the notice.
@@ -207,7 +227,7 @@ BEGIN
         last_overlap_at = coalesce(overlapped[cardinality(overlapped)], s.last_overlap_at),
         error = NULL, error_at = NULL
     WHERE s.name = schedule.name;
-    DELETE FROM vtq._tick AS t WHERE t.name = schedule.name AND t.tick_at < started - interval '1 day';
+    PERFORM vtq._prune_runs(schedule.name, schedule.queue);
 END;
 $$;
 

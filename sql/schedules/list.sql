@@ -150,7 +150,7 @@ BEGIN
         SELECT jsonb_object_agg(k.msg_id, k.ct)
         FROM (
             SELECT t.msg_id, count(*) AS ct FROM vtq._tick AS t
-            WHERE t.name = s.name AND t.tick_at > coalesce(s.last_tick_at, '-infinity')
+            WHERE t.name = s.name AND t.tick_at > coalesce(s.last_tick_at, '-infinity') AND t.reason IN ('sent', 'overlap')
             GROUP BY t.msg_id
         ) AS k
     )

@@ -2,12 +2,13 @@
 
 -- vtq.schedule_add_v2: creates or replaces a schedule, which sends a message at every occurrence of a cron expression.
 --   name          name of the schedule: 1 to 100 bytes
---   cron          "minute hour day month weekday", with an optional leading field for seconds; or a nickname such as @daily
+--   cron          "minute hour day month weekday", with an optional leading field for seconds; a nickname such as @daily;
+--                 or an interval such as @every 90m
 --   queue         queue name
 --   message       any JSON but SQL null
 --   timezone      the IANA time zone of the expression; default UTC
---   missed        the policy for runs that were not sent in time: skip (default); once, one message for all of them;
---                 or all, one message each
+--   missed        the policy for runs that were not sent in time: skip; once, one message for all of them;
+--                 or all, one message each. The default is skip for cron, and once for an interval
 --   missed_cap    how many of the newest missed runs `all` sends: 1 to 1000, default 100
 --   grace         how late a run can be before it counts as missed: 1 s to 36500 days, default 1 min
 --   headers .. policy   as in vtq.send
@@ -26,7 +27,7 @@ CREATE OR REPLACE FUNCTION vtq.schedule_add_v2(
     queue text,
     message jsonb,
     timezone text DEFAULT 'UTC',
-    missed text DEFAULT 'skip',
+    missed text DEFAULT 'default',
     missed_cap integer DEFAULT 100,
     grace interval DEFAULT '1 min',
     headers jsonb DEFAULT NULL,
@@ -49,9 +50,19 @@ DECLARE
     previous vtq._schedule;
     next_tick timestamptz;
     pending jsonb;
+    every text;
 BEGIN
     PERFORM vtq._check_schedule(name);
-    PERFORM vtq._check_cron(cron, timezone);
+    every := vtq._check_interval(cron, timezone);
+    IF every IS NULL THEN
+        PERFORM vtq._check_cron(cron, timezone);
+    ELSE
+        cron := every;
+        timezone := 'UTC';
+    END IF;
+    IF missed = 'default' THEN
+        missed := CASE WHEN every IS NULL THEN 'skip' ELSE 'once' END;
+    END IF;
     IF missed IS NULL OR missed NOT IN ('skip', 'once', 'all') THEN
         RAISE EXCEPTION 'missed % is not allowed: it must be skip, once or all', coalesce('"' || left(missed, 80) || '"', 'null')
             USING ERRCODE = '22023';
@@ -131,7 +142,7 @@ CREATE OR REPLACE FUNCTION vtq.schedule_add(
     queue text,
     message jsonb,
     timezone text DEFAULT 'UTC',
-    missed text DEFAULT 'skip',
+    missed text DEFAULT 'default',
     missed_cap integer DEFAULT 100,
     grace interval DEFAULT '1 min',
     headers jsonb DEFAULT NULL,
@@ -159,18 +170,23 @@ COMMENT ON FUNCTION vtq.schedule_add(
 -- vtq.schedule_remove: removes a schedule. Messages that it has sent stay.
 --   name     name of the schedule
 --   returns  false if it did not exist
---   writes   vtq._schedule, vtq._tick
+--   writes   vtq._schedule, vtq._tick, vtq._result
 --   raises   22023
 CREATE OR REPLACE FUNCTION vtq.schedule_remove(name text)
 RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
+DECLARE
+    target text;
 BEGIN
     PERFORM vtq._check_schedule(name);
-    DELETE FROM vtq._schedule AS s WHERE s.name = schedule_remove.name;
+    DELETE FROM vtq._schedule AS s WHERE s.name = schedule_remove.name RETURNING s.queue INTO target;
     IF NOT FOUND THEN
         RETURN false;
+    END IF;
+    IF vtq._may_track_runs(target) THEN
+        PERFORM vtq._untrack_run(t) FROM vtq._tick AS t WHERE t.name = schedule_remove.name;
     END IF;
     DELETE FROM vtq._tick AS t WHERE t.name = schedule_remove.name;
     RETURN true;
@@ -238,7 +254,8 @@ BEGIN
         PERFORM vtq._no_schedule(name);
     END IF;
     UPDATE vtq._schedule AS s
-    SET revision = DEFAULT, paused_until = NULL, pause_reason = NULL, due_at = vtq._first_run(s.next_at, s.backlog)
+    SET revision = DEFAULT, paused_until = NULL, pause_reason = NULL, due_at = vtq._first_run(s.next_at, s.backlog),
+        resumed_at = CASE WHEN was_paused THEN clock_timestamp() ELSE coalesce(s.paused_until, s.resumed_at) END
     WHERE s.name = schedule_resume.name;
     PERFORM pg_notify('vtq__schedule', '');
     RETURN was_paused;
@@ -250,7 +267,7 @@ COMMENT ON FUNCTION vtq.schedule_resume(text) IS 'Resumes a paused schedule. Its
 -- vtq.schedule_run: sends a schedule's message now, in addition to its scheduled runs, even if it is paused.
 --   name     name of the schedule
 --   returns  the msg_id
---   writes   vtq.<queue>, vtq._schedule
+--   writes   vtq.<queue>, vtq._schedule, vtq._tick, vtq._result
 --   raises   VT006; VT001 if its queue does not exist; 22023 if the queue rejects the message; VT007 if a message has
 --            its unique key
 CREATE OR REPLACE FUNCTION vtq.schedule_run(name text)
@@ -273,7 +290,9 @@ BEGIN
     END IF;
     UPDATE vtq._schedule AS s
     SET last_msg_id = sent.msg_id, last_sent_at = clock_timestamp(), sent_ct = s.sent_ct + 1
-    WHERE s.name = schedule_run.name;
+    WHERE s.name = schedule_run.name
+    RETURNING s.* INTO schedule;
+    PERFORM vtq._record_manual_run(schedule);
     RETURN sent.msg_id;
 END;
 $$;

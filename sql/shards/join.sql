@@ -85,8 +85,8 @@ DECLARE
     copied vtq._queue;
 BEGIN
     INSERT INTO vtq._default (options) VALUES (model -> 'defaults') ON CONFLICT (is_only) DO UPDATE SET options = excluded.options;
-    -- on_dead names another queue, which may not exist yet.
-    PERFORM vtq.create_queue(m.queue, m.options - 'on_dead')
+    -- These options name another queue, which may not exist yet.
+    PERFORM vtq.create_queue(m.queue, m.options - vtq._notice_options())
     FROM jsonb_populate_recordset(NULL::vtq._queue, model -> 'queues') AS m
     WHERE NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = m.queue)
     LIMIT 10;

@@ -23,6 +23,7 @@ pub(crate) mod name;
 pub(crate) mod number;
 pub(crate) mod queue;
 pub(crate) mod redrive;
+pub(crate) mod reschedule;
 pub(crate) mod resend;
 pub(crate) mod result;
 pub(crate) mod reveal;
@@ -114,6 +115,7 @@ pub(crate) enum Command {
     Retry(message::RetryArgs),
     Move(message::MoveArgs),
     Resend(resend::ResendArgs),
+    Reschedule(reschedule::RescheduleArgs),
     Signal(signal::SignalArgs),
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),

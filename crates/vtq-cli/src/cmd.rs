@@ -24,6 +24,7 @@ mod pause;
 mod queue;
 mod queues;
 mod read;
+mod reschedule;
 mod resend;
 mod result;
 mod schedule;
@@ -163,6 +164,7 @@ async fn dispatch(global: &Global, command: Command, interrupt: &Interrupt) -> a
         Command::Cancel(args) => cancel::cancel(global, output, &args, interrupt).await,
         Command::Retry(args) => cancel::retry(global, output, &args, interrupt).await,
         Command::Move(args) => cancel::move_to(global, output, &args, interrupt).await,
+        Command::Reschedule(args) => reschedule::run(global, output, &args).await,
         Command::Resend(args) => resend::run(global, output, &args).await,
         Command::Signal(args) => signal::run(global, output, &args).await,
         Command::Dlq(command) => dlq::run(global, output, command, interrupt).await,

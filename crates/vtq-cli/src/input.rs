@@ -13,3 +13,4 @@ mod scan;
 mod sniff;
 pub(crate) mod source;
 mod values;
+pub(crate) mod whole;

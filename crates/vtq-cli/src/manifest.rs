@@ -127,9 +127,13 @@ impl Manifest {
             let is_repeated = queues[..position].iter().any(|other| other.name == queue.name);
             ensure!(!is_repeated, "the manifest lists queue `{name}` more than once");
         }
-        // The queue that `on_dead` names must exist first.
+        // A queue that receives notices must exist first.
         queues.sort_by_key(|queue| {
-            queue.options.as_ref().is_some_and(|options| options.contains_key("on_dead"))
+            queue.options.as_ref().is_some_and(|options| {
+                QueueOptions::NOTICES
+                    .iter()
+                    .any(|name| options.get(*name).is_some_and(|value| !value.is_null()))
+            })
         });
         let mut built: Vec<(String, Schedule)> = Vec::new();
         for entry in schedules.into_iter().flatten() {
@@ -231,9 +235,10 @@ impl SubscriptionEntry {
 impl ScheduleEntry {
     fn build(self) -> anyhow::Result<Schedule> {
         let missed = match (self.missed.as_deref(), self.missed_cap) {
-            (None | Some("skip"), _) => Missed::Skip,
-            (Some("once"), _) => Missed::Once,
-            (Some("all"), cap) => Missed::All { cap: cap.unwrap_or(100) },
+            (None, _) => None,
+            (Some("skip"), _) => Some(Missed::Skip),
+            (Some("once"), _) => Some(Missed::Once),
+            (Some("all"), cap) => Some(Missed::All { cap: cap.unwrap_or(100) }),
             (Some(other), _) => bail!("missed {other:?} is not allowed: it must be skip, once or all"),
         };
         let timezone = self.timezone.unwrap_or_else(|| "UTC".to_owned());
@@ -244,9 +249,11 @@ impl ScheduleEntry {
         let mut schedule =
             Schedule::new(self.name, self.cron, self.queue, Outgoing::from_json(self.payload)?)
                 .timezone(timezone)
-                .missed(missed)
                 .headers(headers)
                 .policy(self.policy.unwrap_or_default());
+        if let Some(missed) = missed {
+            schedule = schedule.missed(missed);
+        }
         if let Some(grace) = self.grace {
             schedule = schedule.grace(seconds("grace", grace)?);
         }

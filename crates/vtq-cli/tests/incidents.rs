@@ -386,3 +386,60 @@ async fn queue_of_another_database_silences_no_alert() {
     let expected = [firing(r#"alertname="VtqMessagesWait""#, 1), firing(r#"alertname="VtqMostRunsFail""#, 1)];
     assert_alerts(&World::new().await, &[scrape], &expected);
 }
+
+/// Scrapes a new server, because a running one caches doctor's findings.
+async fn scrape_schedules(stage: &Stage) -> BTreeMap<String, String> {
+    let server = stage.vtq(&["serve", "127.0.0.1:0"]);
+    let address = server.http_address().await.parse().unwrap();
+    let mut last = BTreeMap::new();
+    wait_until(LIMIT, "a scrape with the schedules", async || {
+        last = scrape(address);
+        last.contains_key(r#"vtq_schedule_last_success_timestamp_seconds{schedule="minutely"}"#)
+            && !last.keys().any(|series| series.contains("check.failed"))
+    })
+    .await;
+    last
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_missed_and_dead_runs_raise_alerts_and_a_success_ends_them() {
+    let cluster = own_cluster(|builder| builder);
+    install(&cluster.url()).await;
+    let stage =
+        Stage { world: World::new().await, url: cluster.url(), client: connect(&cluster.url()).await };
+    // No worker has run for three minutes. The nightly schedules were due at the beginning of that time.
+    let outage = "SELECT vtq.create_queue('jobs'); SELECT vtq.send('jobs', '0', delay => '1 h', unique_key => 'k');
+        SELECT vtq.schedule_add_v2(s.name, n.cron, 'jobs', s.exit::jsonb, missed => s.missed, unique_key => s.key)
+        FROM to_char((now() - interval '3 min') AT TIME ZONE 'UTC', 'FMMI FMHH24 * * *') AS n (cron), (VALUES
+            ('missed', '0', 'skip', NULL), ('dead', '65', 'once', NULL), ('paused', '0', 'skip', NULL),
+            ('resumed', '0', 'skip', NULL), ('overlap', '0', 'once', 'k')
+        ) AS s (name, exit, missed, key);
+        SELECT vtq.schedule_add('minutely', '* * * * *', 'jobs', '0');
+        UPDATE vtq._schedule SET next_at = date_trunc('minute', now() - interval '3 min'), due_at = now();
+        SELECT vtq.schedule_pause('paused'), vtq.schedule_pause('resumed'), vtq.schedule_resume('resumed')";
+    stage.sql(outage).await;
+    let _worker = stage.worker("jobs", "{}", "exit $(cat)").await;
+    stage.until("SELECT count(DISTINCT name) = 5 FROM vtq._tick").await;
+    stage.until("SELECT count(outcome) = 3 FROM vtq.schedule_outcomes()").await;
+
+    let during = scrape_schedules(&stage).await;
+
+    for code in ["schedule.run_missed", "schedule.run_dead"] {
+        assert_eq!(
+            during[&format!(r#"vtq_doctor_findings{{code="{code}",severity="warning"}}"#)].parse(),
+            Ok(1.0)
+        );
+    }
+    assert_alerts(&stage.world, &[during], &[firing(r#"code=~"schedule.*""#, 2)]);
+    let listed = stage.vtq(&["schedule", "list"]).ended().await.stdout;
+    assert!(listed.contains("run was missed") && listed.contains("run is dead"), "{listed}");
+    let runs = stage.vtq(&["schedule", "runs", "dead"]).ended().await.stdout;
+    assert!(runs.contains("dead") && runs.contains("jobs/"), "{runs}");
+
+    let fix = ["schedule", "add", "dead", "--every", "90m", "--queue", "jobs", "--message", "0"];
+    assert_eq!(stage.vtq(&fix).ended().await.code, Some(0));
+    stage.sql("SELECT vtq.schedule_run('missed'), vtq.schedule_run('dead')").await;
+    stage.until("SELECT count(last_success_at) = 3 FROM vtq.schedule_outcomes()").await;
+
+    assert_alerts(&stage.world, &[scrape_schedules(&stage).await], &[firing(r#"code=~"schedule.*""#, 0)]);
+}

@@ -11,6 +11,7 @@ mod messages;
 mod problem;
 mod queues;
 mod results;
+mod schedules;
 mod send;
 mod signals;
 mod state;
@@ -53,6 +54,8 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         (Scope::Read, routes!(results::get_result)),
         (Scope::View, routes!(batches::get_batch)),
         (Scope::View, routes!(dead_letters::list_dead_letters)),
+        (Scope::View, routes!(schedules::list_schedules)),
+        (Scope::View, routes!(schedules::list_schedule_runs)),
         (Scope::Work, routes!(work::read)),
         (Scope::Send, routes!(send::send)),
         (Scope::Send, routes!(send::send_bulk)),

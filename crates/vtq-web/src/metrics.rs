@@ -5,6 +5,7 @@ mod format;
 mod gauge;
 mod lost;
 mod quantiles;
+mod schedules;
 mod shards;
 mod totals;
 mod waiting;
@@ -98,6 +99,9 @@ async fn collect(watch: &Watch) -> Registry {
     }
     let findings = known(deadline, watch.findings()).await;
     findings::register(&mut registry, findings.as_deref().map(Vec::as_slice), &snapshot);
+    if let Some(outcomes) = known(deadline, watch.schedule_outcomes()).await {
+        schedules::register(&mut registry, &outcomes);
+    }
     waiting::register(&mut registry, watch, &snapshot, deadline).await;
     registry.register_collector(Box::new(quantiles::All(snapshot)));
     registry

@@ -2,6 +2,7 @@
 //! they have changed. `step.rs` has the transactions of an upgrade, and `runner.rs` their order.
 
 mod abandon;
+mod digest;
 mod file;
 pub(crate) mod functions;
 mod history;
@@ -102,6 +103,18 @@ impl Vtq {
         Ok(state)
     }
 
+    /// Returns whether [`migrate`](Self::migrate) would repair a function of a current schema. For the CLI.
+    #[doc(hidden)]
+    pub async fn has_changed_functions(&self) -> Result<bool> {
+        for shard in self.shards().iter() {
+            let client = shard.client().await?;
+            if !is_schema_newer(&*client).await? && !functions::changed(&*client).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns all of the SQL that [`migrate`](Self::migrate) runs on an empty database, to read or to run by hand.
     ///
     /// The script begins and commits a transaction, so do not run it inside another one.
@@ -111,6 +124,7 @@ impl Vtq {
         let mut texts = vec![SCHEMA_FILE.text, install::BOOTSTRAP, install::ADD_REVISION_COLUMNS];
         texts.extend(files.map(|file| file.text));
         text.push_str(&texts.join("\n"));
+        text.push_str(&format!("\n{}\n", functions::verification_sql(sql::FUNCTIONS)));
         for migration in MIGRATIONS {
             text.push_str(&record_sql(migration.version, migration.name, &checksum(migration.files)));
         }
@@ -138,7 +152,7 @@ impl Vtq {
             "BEGIN;\nSET LOCAL check_function_bodies = off;\n\n{}\n{}\n\n{}\n{}{}\nCOMMIT;\n",
             install::require_revision(*REVISION),
             install::CREATE_PGMQ,
-            texts.join("\n"),
+            texts.join("\n") + &functions::verification_sql(sql::PGMQ),
             functions::pgmq_closing_sql(),
             record_sql(PGMQ_VERSION, "pgmq", &checksum(sql::PGMQ))
         )

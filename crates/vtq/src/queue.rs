@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub mod on;
 pub(crate) mod options;
 pub(crate) mod read;
+pub(crate) mod reschedule;
 pub(crate) mod result;
 pub(crate) mod send;
 pub(crate) mod settle;

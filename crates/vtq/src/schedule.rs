@@ -1,13 +1,15 @@
 //! Recurring messages.
 //!
-//! Define a [`Schedule`] with a cron expression, and add it with [`Vtq::schedule_add`]. A running [`Worker`](crate::Worker)
+//! Define a [`Schedule`] with a cron expression or an interval, and add it with [`Vtq::schedule_add`]. A running [`Worker`](crate::Worker)
 //! sends its messages.
 
 mod cron;
 mod due;
 mod expression;
 mod info;
+mod interval;
 mod missed;
+mod runs;
 mod zone;
 
 use std::time::Duration;
@@ -20,19 +22,35 @@ pub use self::cron::Cron;
 pub(crate) use self::due::{Due, due, due_for};
 pub use self::info::{ScheduleInfo, ScheduleState};
 pub use self::missed::Missed;
+pub use self::runs::{Run, RunOutcome, ScheduleOutcome};
 use crate::client::Vtq;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::message::{KIND_HEADER, MessageId, payload};
 use crate::name::QueueName;
 use crate::queue::backoff::Backoff;
 use crate::queue::options::Created;
+pub use crate::queue::reschedule::{DueTime, RescheduleOutcome};
 use crate::queue::send::Outgoing;
 use crate::sql;
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
 use crate::sql::wire::{Interval, Json};
 
-/// A message that is sent at each occurrence of a cron expression.
+/// Returns the expression for a fixed interval, which must be whole seconds from 1 s to 365 days.
+///
+/// # Examples
+/// ```
+/// # use std::time::Duration;
+/// use vtq::schedule::{Schedule, every};
+///
+/// let schedule = Schedule::new("sync", every(Duration::from_secs(90 * 60)), "feeds", vtq::Outgoing::new(&())?);
+/// # Ok::<(), vtq::Error>(())
+/// ```
+pub fn every(interval: Duration) -> String {
+    format!("@every {}s", interval.as_secs_f64())
+}
+
+/// A message that is sent at each occurrence of a cron expression, or at [`every`] interval.
 ///
 /// `Debug` shows the timing, but not the payload.
 #[derive(derive_more::Debug, Clone)]
@@ -73,13 +91,15 @@ impl Schedule {
         queue: impl Into<String>,
         message: Outgoing,
     ) -> Self {
+        let cron = cron.into();
+        let missed = if interval::read(&cron).is_some() { Missed::Once } else { Missed::default() };
         Self {
             name: name.into(),
-            cron: cron.into(),
+            cron,
             timezone: "UTC".into(),
             queue: queue.into(),
             message,
-            missed: Missed::default(),
+            missed,
             grace: Duration::from_secs(60),
             headers: Map::new(),
             kind: None,
@@ -100,7 +120,7 @@ impl Schedule {
         self
     }
 
-    /// Sets the policy for missed runs. Default: [`Missed::Skip`].
+    /// Sets the policy for missed runs. Default: [`Missed::Skip`] for cron, and [`Missed::Once`] for an interval.
     pub fn missed(mut self, missed: Missed) -> Self {
         self.missed = missed;
         self
@@ -304,7 +324,12 @@ async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
         &schedule.exclusive_key,
     ];
     let is_new: bool = call::value(client, &what, sql::SCHEDULE_ADD, params).await?;
-    for new in due(client, &schedule.name).await?.iter().filter(|due| due.next_at.is_none()) {
+    let stored = match due(client, &schedule.name).await {
+        // A worker without the grant `plan` has only confirmed that the schedule exists as declared.
+        Err(error) if !is_new && error.kind() == ErrorKind::PermissionDenied => Vec::new(),
+        stored => stored?,
+    };
+    for new in stored.iter().filter(|due| due.next_at.is_none()) {
         new.fire(client).await?;
         if !is_new {
             send_backlog(client, &schedule.name).await;

@@ -187,7 +187,10 @@ fn the_core_calls_higher_layers_only_through_the_documented_hooks() {
         .collect();
 
     assert_eq!(called, documented);
-    assert!(called.len() <= 6 && !core_code.contains("pgmq."), "{called:?}");
+    // The hooks into `compat/` end with the support for their releases.
+    let compat = above.iter().filter(|file| file.name.starts_with("compat/")).flat_map(|file| file.objects());
+    let temporary: BTreeSet<&str> = compat.map(|object| object.name).collect();
+    assert!(called.difference(&temporary).count() <= 6 && !core_code.contains("pgmq."), "{called:?}");
 }
 
 /// Each rule has one owner. A text may appear only in the files that are listed with it.

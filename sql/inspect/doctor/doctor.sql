@@ -124,6 +124,7 @@ AS $$
         ('shared_storage', false, 'vtq._doctor_shared_storage()'),
         ('workers', false, 'vtq._doctor_workers($1)'),
         ('schedules', false, 'vtq._doctor_schedules($1)'),
+        ('runs', false, 'vtq._doctor_runs($1)'),
         ('members', false, 'vtq._doctor_members($1)'),
         ('batches', false, 'vtq._doctor_batches($1)'),
         ('grants', false, 'vtq._doctor_grants($1)'),
@@ -375,7 +376,10 @@ AS $$
             SELECT has_any_column_privilege(r.role, r.live, 'INSERT') AS sends, has_table_privilege(r.role, r.live, 'DELETE') AS settles
         ) AS may
         -- A role that may read only some columns is skipped, because that restriction is intentional.
-        WHERE may.sends OR may.settles OR has_table_privilege(r.role, r.live, 'SELECT')
+        -- So is a backup role, which calls no functions. It reads vtq._step itself, which no purpose permits.
+        WHERE may.sends OR may.settles OR has_table_privilege(r.role, r.live, 'SELECT') AND (
+            has_function_privilege(r.role, 'vtq.health(text)', 'EXECUTE') OR NOT has_table_privilege(r.role, 'vtq._step', 'SELECT')
+        )
     ),
     -- The privileges that all queues share are checked once per role, not per queue. The check reads the privileges on
     -- every function, and every queue adds functions.
@@ -412,7 +416,12 @@ AS $$
             ORDER BY count(*) FILTER (WHERE NOT g.is_there), u.position
             LIMIT 1
         ) AS lacks
-        WHERE lacks.remedy IS NOT NULL
+        -- The grants work and operate include only what sending notices to this queue needs.
+        WHERE lacks.remedy IS NOT NULL AND NOT (lacks.purpose = 'send_unique' AND EXISTS (
+            SELECT FROM vtq._queue AS q
+            CROSS JOIN LATERAL vtq._notice_queues(q.options) AS n
+            WHERE n.to_queue = p.queue AND has_table_privilege(p.role, to_regclass(format('vtq.%I', q.queue || '_dlq')), 'INSERT')
+        ))
         ORDER BY p.position, p.role
     )
 $$;

@@ -35,6 +35,7 @@ DECLARE
     health record := vtq._assess_health(queue);
     counts record;
     failing_kind text;
+    dead_ct bigint;
     limited record;
     remaining interval;
     since text := coalesce(' since ' || vtq._minute(health.since), '');
@@ -130,9 +131,18 @@ BEGIN
         WHEN 'breaker_open' THEN
             code := 'queue.breaker_open';
             severity := 'error';
-            says := format('%s%s. Messages are delayed%s', health.detail, since, error_class);
+            EXECUTE format(
+                'SELECT count(*) FROM (SELECT FROM vtq.%I AS d WHERE d.dead_lettered_at >= $1 LIMIT 1000) AS l', queue || '_dlq'
+            ) INTO dead_ct USING health.since;
+            says := format('%s%s. %s%s', health.detail, since, CASE
+                WHEN dead_ct = 0 THEN 'Messages are delayed, and those that use up their attempts will be dead-lettered'
+                ELSE format('Messages are being dead-lettered: %s%s so far', CASE WHEN dead_ct = 1000 THEN 'at least ' END, dead_ct)
+            END, error_class);
             error_message := health.last_error;
-            remedy := format('Fix the cause, and the breaker closes by itself. List the failed messages: vtq messages %s --min-attempts 1', queue);
+            remedy := format(
+                'Fix the cause, and the breaker closes by itself. To prevent dead letters until then, run `vtq pause %1$s`, or raise '
+                'max_attempts. List the failed messages: vtq messages %1$s --min-attempts 1', queue
+            );
         WHEN 'failing' THEN
             code := 'queue.failing';
             says := format('failing%s: %s%s', since, health.detail, error_class);

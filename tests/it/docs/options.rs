@@ -49,8 +49,14 @@ const OPTIONS: &[[&str; 3]] = &[
     ["on_ack", "`archive`, `delete`", "Whether completed messages are archived."],
     [
         "on_dead",
-        "a queue name, an object with `queue` and `every`, or null",
+        "a queue name, an object with `queue`, `every` and `chat`, or null",
         "The queue that receives notifications about [dead letters](dead-letters.md#alerts-for-dead-letters).",
+    ],
+    ["on_redrive", "as for `on_dead`", "The queue that receives notifications about retried dead letters."],
+    [
+        "max_unstarted",
+        "1 to 32,767",
+        "How many deliveries in a row may be lost before their handler starts. The last one dead-letters the message. They also count toward `max_attempts`.",
     ],
     [
         "archive_retention",

@@ -161,6 +161,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (16, "record_children_digests"),
             (17, "keep_rates_and_dead_counts"),
             (18, "record_worker_states"),
+            (19, "record_schedule_outcomes"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -245,6 +246,7 @@ async fn second_migration_changes_nothing() {
         "record_children_digests",
         "keep_rates_and_dead_counts",
         "record_worker_states",
+        "record_schedule_outcomes",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

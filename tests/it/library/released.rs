@@ -5,7 +5,8 @@ use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
 use super::dumps::{
-    Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_9, FORMATS, RELEASE_0_2_0, restore,
+    Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_9, FORMAT_10, FORMATS, RELEASE_0_2_0,
+    restore,
 };
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
@@ -124,6 +125,21 @@ async fn data_of_format_5_is_usable() {
         values(&client, "SELECT count(*)::text FROM vtq.cartons").await,
         ["0"],
         "the orphan is cancelled"
+    );
+}
+
+#[tokio::test]
+async fn data_of_format_10_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_10).await;
+
+    client
+        .batch_execute("SELECT vtq.ack_one('syncs', msg_id, read_ct) FROM vtq.read('syncs')")
+        .await
+        .unwrap();
+
+    assert_eq!(
+        values(&client, "SELECT outcome FROM vtq.schedule_runs('sync')").await,
+        ["done", "dead", "done", "missed"]
     );
 }
 

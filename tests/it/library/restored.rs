@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 18] = [
+const ALL: [(i32, &str); 19] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -47,6 +47,7 @@ const ALL: [(i32, &str); 18] = [
     (16, "record_children_digests"),
     (17, "keep_rates_and_dead_counts"),
     (18, "record_worker_states"),
+    (19, "record_schedule_outcomes"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

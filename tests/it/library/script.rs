@@ -204,3 +204,34 @@ async fn new_tables_get_the_owners_defaults_even_if_a_queue_belongs_to_the_admin
         assert_eq!(s.count("vtq._durable_rate").await, 0);
     }
 }
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn script_that_a_tool_has_rewritten_is_rolled_back() {
+    let s = Session::empty().await;
+
+    for changed in [script("none").replace('?', "$1"), Vtq::schema_sql().replace('?', "$1")] {
+        let error = s.client.batch_execute(&changed).await.unwrap_err();
+        s.run("ROLLBACK").await;
+
+        assert_eq!(error.code().unwrap().code(), "VT005", "{}", error.as_db_error().unwrap().message());
+        assert!(s.value::<bool>("SELECT to_regnamespace('vtq') IS NULL").await);
+    }
+}
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn line_ends_indentation_and_removed_comments_are_harmless() {
+    let (s, printed) = (Session::empty().await, script("none"));
+    let lines: Vec<&str> = printed.lines().filter(|line| !line.trim_start().starts_with("--")).collect();
+
+    run_script(&s, &lines.join("\r\n\t")).await;
+
+    s.run("SELECT vtq.create_queue('q'); SELECT vtq.send('q', '1')").await;
+    assert_eq!(s.read(1).await, [1]);
+    assert_eq!(s.count("pg_description WHERE description LIKE 'Private: retired%'").await, 0);
+    let vtq = Vtq::connect(s.url()).await.unwrap();
+    assert!(!vtq.has_changed_functions().await.unwrap());
+    s.rewrite("_default_keep", "24", "25").await;
+    assert!(vtq.has_changed_functions().await.unwrap());
+}

@@ -26,3 +26,18 @@ async fn schedule_is_paused_run_and_resumed() {
     assert!(!is_paused().await && page.contains(">Pause</button>"), "{page}");
     assert_eq!(site.order("/schedules", "schedule=other&do=run").await.status(), StatusCode::NOT_FOUND);
 }
+
+#[tokio::test]
+async fn dead_run_is_listed_with_a_link_to_its_message() {
+    let site = Site::new().await;
+    site.run(
+        "SELECT vtq.schedule_add('a&b', '@every 90m', 'shop', '7'), vtq.schedule_run('a&b');
+        SELECT vtq.dead_letter('shop', msg_id, read_ct, 'permanent_failure') FROM vtq.read('shop')",
+    )
+    .await;
+
+    let (list, runs) = (site.see("/schedules").await, site.see("/schedules?name=a%26b").await);
+
+    assert!(list.contains(">dead</b>") && list.contains("href=\"/schedules?name=a%26b\""), "{list}");
+    assert!(runs.contains(">dead</b>") && runs.contains("href=\"/q/shop/1\""), "{runs}");
+}

@@ -13,11 +13,8 @@ const COMMON: [&str; 11] =
 /// The other commands, by topic. A test checks that no command is missing.
 const OTHERS: [(&str, &[&str]); 5] = [
     ("Inspect", &["search", "status", "explain", "attempts", "keys", "lint", "backoff", "health"]),
-    (
-        "Manage",
-        &["pause", "resume", "retry", "cancel", "move", "resend", "undo", "batch", "schedule", "topic"],
-    ),
-    ("Administer", &["grant", "revoke", "import", "maintain", "shards", "bench"]),
+    ("Manage", &["pause", "resume", "retry", "cancel", "move", "resend", "reschedule", "undo", "batch"]),
+    ("Administer", &["schedule", "topic", "grant", "revoke", "import", "maintain", "shards", "bench"]),
     ("Script", &["read", "peek", "ack", "fail", "extend", "defer", "release", "result", "signal"]),
     ("Integrate", &["token", "audit", "mcp", "completions"]),
 ];

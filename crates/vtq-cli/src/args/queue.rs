@@ -146,6 +146,15 @@ pub(crate) struct OptionArgs {
     /// Notify at most once per cause within this duration [default: for every message]
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "on_dead", help_heading = "Dead letters")]
     pub(crate) on_dead_every: Option<Duration>,
+    /// Queue to notify when a dead letter is retried, or none [default: none]
+    #[arg(long, value_name = "QUEUE|none", help_heading = "Dead letters")]
+    pub(crate) on_redrive: Option<String>,
+    /// With --on-dead or --on-redrive, add the text for a Slack or Discord webhook
+    #[arg(long, help_heading = "Dead letters")]
+    pub(crate) chat: bool,
+    /// Dead-letter a message after this many deliveries that never started [default: 5]
+    #[arg(long, value_name = "N", value_parser = whole::<u16>(1, 32767), help_heading = "Dead letters")]
+    pub(crate) max_unstarted: Option<u16>,
     /// Maximum concurrent messages across all workers, or none [default: none]
     #[arg(long, value_name = "N|none", value_parser = number_or_none, help_heading = "Limits")]
     pub(crate) max_in_flight: Option<NumberOrNone>,

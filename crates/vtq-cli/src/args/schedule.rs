@@ -11,7 +11,7 @@ use super::list::backoff;
 use super::number::whole;
 use super::queue::PauseOptions;
 
-/// Send messages on a cron schedule.
+/// Send messages on a cron schedule or at an interval.
 ///
 /// The queue's workers send each scheduled run once. Workers of other queues also send them if their role has the privileges.
 #[derive(Debug, Subcommand)]
@@ -22,6 +22,11 @@ pub(crate) enum ScheduleCommand {
     /// The state is `active`, `paused`, `failing` (sending fails and is retried), `new` (no worker has checked it yet) or `ended`
     /// (it has no future runs). Exits with 1 if there are no schedules.
     List(ListArgs),
+    /// List a schedule's recent runs and their outcomes, newest first
+    ///
+    /// A run that was sent is `pending`, `running`, `done` or `dead`, unless its message was removed. One that was not sent is
+    /// `missed`, `paused` or `overlap`. Runs are kept for a day, and the latest 20 for longer. Exits with 1 if there are none.
+    Runs(RunsArgs),
     Pause(PauseArgs),
     /// Resume a paused schedule
     ///
@@ -46,10 +51,10 @@ pub(crate) enum ScheduleCommand {
 /// An expression with fixed hours, such as `30 2 * * *`, follows local time and runs once per day, even when daylight saving
 /// time changes. An expression with `*` in the hour field follows elapsed time.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "\
+#[command(group = clap::ArgGroup::new("timing").required(true), after_help = "\
 Examples:
   vtq schedule add nightly --cron '30 2 * * *' --timezone Europe/Berlin --queue reports --message '{\"kind\": \"daily\"}'
-  vtq schedule add poll --cron '*/10 * * * * *' --queue feeds --message '{}' --unique-key poll
+  vtq schedule add poll --every 90m --queue feeds --message '{}' --unique-key poll
   vtq schedule add bills --cron '0 8 1 * *' --queue bills --message '{}' --missed all --cap 12")]
 pub(crate) struct AddArgs {
     /// Name of the schedule, 1 to 100 bytes
@@ -57,10 +62,15 @@ pub(crate) struct AddArgs {
     pub(crate) name: String,
     /// Cron expression: minute, hour, day of month, month, day of week
     ///
-    /// With six fields, the first is seconds. @hourly, @daily, @weekly, @monthly and @yearly are also accepted. If both day
-    /// fields are set, a day must match either. If one of them begins with `*`, as in `*/2`, a day must match both.
-    #[arg(long, value_name = "EXPRESSION")]
-    pub(crate) cron: String,
+    /// With six fields, the first is seconds. @hourly, @daily, @weekly, @monthly, @yearly and `@every 90m` are also accepted.
+    /// If both day fields are set, a day must match either. If one of them begins with `*`, as in `*/2`, a day must match both.
+    #[arg(long, value_name = "EXPRESSION", group = "timing")]
+    pub(crate) cron: Option<String>,
+    /// Interval between runs, from 1s to 365d
+    ///
+    /// Runs are due at its multiples since the Unix epoch, so the first one can come at once.
+    #[arg(long, value_name = "DURATION", value_parser = duration, allow_hyphen_values = true, group = "timing")]
+    pub(crate) every: Option<Duration>,
     /// IANA time zone of the expression
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     pub(crate) timezone: String,
@@ -72,11 +82,11 @@ pub(crate) struct AddArgs {
     /// Arguments are visible in `ps`, so pass secrets on standard input.
     #[arg(long, value_name = "MESSAGE", allow_negative_numbers = true)]
     pub(crate) message: String,
-    /// What to do with missed runs
+    /// What to do with missed runs [default: skip; for an interval: once]
     ///
     /// A run is missed if no worker was running, the schedule was paused, or its queue did not exist.
-    #[arg(long, value_enum, value_name = "ACTION", default_value = "skip")]
-    pub(crate) missed: MissedArg,
+    #[arg(long, value_enum, value_name = "ACTION")]
+    pub(crate) missed: Option<MissedArg>,
     /// With --missed all, send only the N latest missed runs, 1 to 1000 [default: 100]
     #[arg(long, value_name = "N", value_parser = whole::<u16>(1, 1000))]
     pub(crate) cap: Option<u16>,
@@ -155,6 +165,16 @@ pub(crate) struct NameArgs {
     /// Name of the schedule
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RunsArgs {
+    /// Name of the schedule
+    #[arg(value_name = "NAME")]
+    pub(crate) name: String,
+    /// Maximum number of rows, 1 to 10000
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = whole::<u16>(1, 10_000))]
+    pub(crate) limit: u16,
 }
 
 /// Pause a schedule.

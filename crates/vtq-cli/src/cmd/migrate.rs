@@ -10,8 +10,11 @@ use vtq::admin::{MigrateOptions, SchemaState};
 
 use crate::args::{Global, MigrateArgs};
 use crate::exit::Exit;
+use crate::input::whole;
 use crate::manifest::Manifest;
 use crate::output::{Output, clean, print};
+
+const MANIFEST_MIB: u64 = 64;
 
 pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> anyhow::Result<Exit> {
     let options = MigrateOptions::new().pgmq(args.pgmq).timeout(args.timeout);
@@ -30,7 +33,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
     let vtq = global.connect_for_slow_statements().await?;
     let database = vtq.redacted();
     if args.dry_run {
-        let is_current = vtq.schema_state().await? == SchemaState::Current;
+        let is_current =
+            vtq.schema_state().await? == SchemaState::Current && !vtq.has_changed_functions().await?;
         let text = match is_current {
             true => format!("{database} is up to date"),
             false => format!("{database} is not up to date: run vtq migrate"),
@@ -89,9 +93,12 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
 }
 
 fn read_manifest(path: &Path) -> anyhow::Result<Manifest> {
-    let text =
-        if path == Path::new("-") { io::read_to_string(io::stdin()) } else { fs::read_to_string(path) };
-    Manifest::parse(text.with_context(|| format!("cannot read the manifest {}", path.display()))?.as_bytes())
+    let text = if path == Path::new("-") {
+        whole::read(io::stdin(), MANIFEST_MIB)
+    } else {
+        fs::File::open(path).and_then(|file| whole::read(file, MANIFEST_MIB))
+    };
+    Manifest::parse(&text.with_context(|| format!("cannot read the manifest {}", path.display()))?)
 }
 
 fn listed(migrations: &[(i32, &'static str)]) -> Vec<Value> {

@@ -1,10 +1,11 @@
 //! `vtq schedule`: messages that are sent by cron expressions.
 
 mod list;
+mod runs;
 
 use anyhow::bail;
 use serde_json::{Map, json};
-use vtq::schedule::{Missed, Schedule, ScheduleInfo};
+use vtq::schedule::{Missed, Schedule, ScheduleInfo, every};
 use vtq::{Created, Vtq};
 
 use crate::args::Global;
@@ -19,6 +20,7 @@ pub(super) async fn run(global: &Global, output: Output, command: ScheduleComman
     match command {
         ScheduleCommand::Add(args) => add(global, output, *args).await,
         ScheduleCommand::List(args) => list::run(global, output, &args).await,
+        ScheduleCommand::Runs(args) => runs::run(global, output, &args).await,
         ScheduleCommand::Pause(args) => pause(global, output, args).await,
         ScheduleCommand::Resume(args) => resume(global, output, args).await,
         ScheduleCommand::Run(args) => run_now(global, output, args).await,
@@ -88,17 +90,21 @@ fn changes(before: &ScheduleInfo, now: &ScheduleInfo) -> Vec<(&'static str, Stri
 /// Builds a schedule from the arguments, without asking the database.
 fn schedule(args: AddArgs) -> anyhow::Result<Schedule> {
     let missed = match (args.missed, args.cap) {
-        (MissedArg::All, cap) => Missed::All { cap: cap.unwrap_or(100) },
+        (Some(MissedArg::All), cap) => Some(Missed::All { cap: cap.unwrap_or(100) }),
         (_, Some(_)) => bail!("--cap requires --missed all"),
-        (MissedArg::Once, None) => Missed::Once,
-        (MissedArg::Skip, None) => Missed::Skip,
+        (Some(MissedArg::Once), None) => Some(Missed::Once),
+        (Some(MissedArg::Skip), None) => Some(Missed::Skip),
+        (None, None) => None,
     };
     let message = payload::parse_or_read(&args.message)?;
-    let mut schedule = Schedule::new(args.name, args.cron, args.queue.as_str(), message)
+    let cron = args.every.map(every).or(args.cron).unwrap_or_default();
+    let mut schedule = Schedule::new(args.name, cron, args.queue.as_str(), message)
         .timezone(args.timezone)
-        .missed(missed)
         .policy(Map::from_iter(args.options.backoff.map(|backoff| ("backoff".to_owned(), backoff))))
         .headers(headers(&args.options.header, args.options.kind.as_deref())?);
+    if let Some(missed) = missed {
+        schedule = schedule.missed(missed);
+    }
     if let Some(grace) = args.grace {
         schedule = schedule.grace(grace);
     }

@@ -11,6 +11,7 @@ use vtq::Outgoing;
 use super::decode::{self, Opened};
 use super::reader::{Entry, Reader, ReaderOptions, Stop};
 use super::source::Source;
+use super::whole;
 
 /// Reads a file that is one JSON value.
 pub(crate) fn value(path: &Path) -> anyhow::Result<Value> {
@@ -18,12 +19,11 @@ pub(crate) fn value(path: &Path) -> anyhow::Result<Value> {
         true => ("standard input".into(), Box::new(io::stdin())),
         false => (path.display().to_string(), Box::new(open_file(path)?)),
     };
-    let (mut text, encoding) = match decode::open(input).with_context(|| format!("cannot read {name}"))? {
+    let (text, encoding) = match decode::open(input).with_context(|| format!("cannot read {name}"))? {
         Opened::Text { text, encoding, .. } => (text, encoding.name()),
         Opened::Unsupported(unsupported) => bail!("{name} is {}, and not JSON", unsupported.what),
     };
-    let mut bytes = Vec::new();
-    text.read_to_end(&mut bytes).with_context(|| format!("cannot read {name}"))?;
+    let bytes = whole::read(text, whole::PAYLOAD_MIB).with_context(|| format!("cannot read {name}"))?;
     let Ok(text) = std::str::from_utf8(&bytes) else { bail!("{name} is not {encoding}") };
     let text = text.trim_start_matches('\u{feff}');
     if text.trim().is_empty() {

@@ -6,6 +6,8 @@ use anyhow::{Context, bail};
 use serde_json::value::RawValue;
 use vtq::Outgoing;
 
+use crate::input::whole;
+
 /// Parses an argument as a payload, or reads the payload from standard input if the argument is `-`.
 pub(crate) fn parse_or_read(text: &str) -> anyhow::Result<Outgoing> {
     parse(&text_or_input(text)?)
@@ -22,7 +24,9 @@ fn text_or_input(text: &str) -> anyhow::Result<String> {
     if text != "-" {
         return Ok(text.to_owned());
     }
-    let input = io::read_to_string(io::stdin()).context("cannot read the message from standard input")?;
+    let input = whole::read(io::stdin(), whole::PAYLOAD_MIB)
+        .and_then(|bytes| io::read_to_string(bytes.as_slice()))
+        .context("cannot read the message from standard input")?;
     Ok(input.trim().to_owned())
 }
 

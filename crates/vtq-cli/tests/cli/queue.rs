@@ -130,7 +130,7 @@ async fn every_option_reaches_the_queue() {
         "priorities": [10, 0, -5], "aging": 1800, "exclusive_limit": 3, "group_on_dead": "pause", "on_dead": "alerts", "max_in_flight": 7,
         "rate": {"limit": 100, "interval": 60}, "key_rate": null, "unlogged": true, "archive_retention": 86400, "attempts_retention": null,
         "dlq_retention": 2419200, "backoff": {"kind": "linear", "base": 0.1, "max": 120, "jitter": "full", "on_deadline": "clamp"},
-        "circuit_breaker": false, "compaction": true, "auto_ddl": false,
+        "circuit_breaker": false, "compaction": true, "auto_ddl": false, "on_redrive": null, "max_unstarted": 5,
     });
     assert_eq!(options.to_string(), expected.to_string());
 }

@@ -61,6 +61,7 @@ fn variants(route: &str) -> &'static [&'static str] {
         "GET /q/{queue}/{id}/restart" => &["", "?step=token"],
         "POST /q/{queue}/{id}/restart" => &[" step=token"],
         "POST /q/{queue}/{id}/signal" => &[" name=go&value=1"],
+        "GET /schedules" => &["", "?name=nightly"],
         "POST /schedules" => &[" do=run&schedule=nightly"],
         "POST /q/{queue}/dead" => &[" act=stop&cause="],
         "POST /q/{queue}/purge" => &[" cause={cause}&number={dead}"],
@@ -130,7 +131,8 @@ async fn tool_calls(site: &Site) -> Vec<(String, String)> {
 fn expand(route: &str) -> Vec<String> {
     let line =
         route.replace("{queue}", "orders").replace("/batches/{id}", "/batches/1").replace("{batch_id}", "1");
-    let line = line.replace("{name}", "go").replace("{unique_key}", "MK_KEY2");
+    let line =
+        line.replace("{name}", "go").replace("{unique_key}", "MK_KEY2").replace("{schedule}", "nightly");
     let lines = variants(route).iter().map(|variant| format!("{line}{variant}").replace("{msg_id}", "{id}"));
     // Changes need only dead letters, and a completed, a retrying and a running message.
     let ids = if route.starts_with("POST") { &[1, 2, 3, 4, 6][..] } else { &IDS };

@@ -25,6 +25,8 @@ const ROUTES: &[(&str, &[Scope], &str)] = &[
     ("GET /queues/{queue}/messages/{msg_id}", &[View, Read, Operate], ""),
     ("GET /queues/{queue}/messages/{msg_id}/result", &[Read], ""),
     ("GET /batches/{batch_id}", &[View, Read, Operate], ""),
+    ("GET /schedules", &[View, Read, Operate], ""),
+    ("GET /schedules/{schedule}/runs", &[View, Read, Operate], ""),
     ("POST /queues/{queue}/read", &[Work], ""),
     ("POST /queues/{queue}/leases/{lease}/ack", &[Work], ""),
     ("POST /queues/{queue}/leases/{lease}/fail", &[Work], r#"{"error_message": "no"}"#),
@@ -40,12 +42,14 @@ async fn status(site: &Site, route: &str, body: &'static str, token: Option<&str
     let (method, path) = route.split_once(' ').unwrap();
     let path = path.replace("{queue}", "orders").replace("{lease}", lease).replace("{batch_id}", "1");
     let path = path.replace("{msg_id}", lease.split(':').next().unwrap()).replace("{name}", "go");
-    let path = path.replace("{unique_key}", "order-7");
+    let path = path.replace("{unique_key}", "order-7").replace("{schedule}", "nightly");
     site.call(api(method, &path, token), body).await.status
 }
 
 async fn new_lease(site: &Site) -> String {
     site.queue.resume().await.unwrap();
+    let nightly = vtq::schedule::Schedule::new("nightly", "@daily", "orders", Outgoing::new(&1).unwrap());
+    site.vtq.schedule_add(&nightly).await.unwrap();
     let keyed = vtq::SendOptions::new().unique_key("order-7").delay(std::time::Duration::from_secs(3600));
     site.queue.send_with(&Outgoing::new(&1).unwrap(), &keyed).await.unwrap();
     site.queue.fan_out(&[Outgoing::new(&1).unwrap()], &Batch::new()).await.unwrap();
@@ -85,7 +89,8 @@ async fn each_route_accepts_only_its_scopes_and_queues() {
         let mut lease = new_lease(&site).await;
         for (scope, queue, token) in &tokens {
             // The list is filtered instead.
-            let is_allowed = scopes.contains(scope) && (*queue != Some("other") || route == "GET /queues");
+            let is_allowed = scopes.contains(scope)
+                && (*queue != Some("other") || matches!(route, "GET /queues" | "GET /schedules"));
 
             let status = status(&site, route, body, Some(token), &lease).await;
 

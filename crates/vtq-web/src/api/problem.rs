@@ -111,6 +111,7 @@ impl From<Error> for Problem {
             _ if is_invalid_input(&error) => (StatusCode::BAD_REQUEST, "invalid_request"),
             ErrorKind::QueueNotFound => (StatusCode::NOT_FOUND, "queue_not_found"),
             ErrorKind::MessageNotFound => (StatusCode::NOT_FOUND, "message_not_found"),
+            ErrorKind::ScheduleNotFound => (StatusCode::NOT_FOUND, "schedule_not_found"),
             ErrorKind::BatchNotFound => (StatusCode::NOT_FOUND, "batch_not_found"),
             ErrorKind::KeyTaken => (StatusCode::CONFLICT, "key_taken"),
             ErrorKind::Refused => (StatusCode::CONFLICT, "conflict"),

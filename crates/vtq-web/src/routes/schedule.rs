@@ -16,15 +16,33 @@ use crate::search::criteria::Params;
 use crate::view::{self, PAUSE_REASON, Visitor};
 use crate::watch::Watch;
 
+const SHOWN_RUNS: u16 = 100;
+
+/// Lists the schedules, or with `name` the runs of one.
 pub(super) async fn list(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Query(params): Query<Params>,
 ) -> Result<Response, Rejection> {
-    let schedules = watch.vtq.schedules().await.map_err(needs("read"))?;
-    let ran = schedules.iter().find(|schedule| params.get("ran") == Some(&schedule.name));
+    if let Some(name) = params.get("name") {
+        let runs = match watch.vtq.schedule_runs(name, SHOWN_RUNS).await {
+            Err(error) if error.kind() == ErrorKind::ScheduleNotFound => return Err(not_found(name)),
+            runs => runs.map_err(needs("read"))?,
+        };
+        return Ok(render(&watch, &visitor, &view::schedules::runs::view(name, &runs, &visitor)));
+    }
+    let schedules = watch.vtq.schedules_with_outcomes().await.map_err(needs("read"))?;
+    let ran = schedules
+        .iter()
+        .map(|(schedule, _)| schedule)
+        .find(|schedule| params.get("ran") == Some(&schedule.name));
     let sent = ran.zip(params.get("id").and_then(|id| id.parse().ok()));
     Ok(render(&watch, &visitor, &view::schedules::view(&schedules, sent, &visitor)))
+}
+
+fn not_found(name: &str) -> Rejection {
+    let (title, text) = (format!("Schedule “{name}” does not exist."), "It may have been removed.");
+    Rejection::new(StatusCode::NOT_FOUND, &title, text, "vtq schedule list")
 }
 
 /// Converts an error. If a privilege is missing, it advises this grant, because `operate` does not cover schedules.
@@ -68,8 +86,7 @@ pub(super) async fn change(
     let (vtq, name) = (&watch.vtq, form.schedule.as_str());
     let schedules = vtq.schedules().await.map_err(needs("plan"))?;
     let Some(schedule) = schedules.into_iter().find(|schedule| schedule.name == name) else {
-        let (title, text) = (format!("Schedule “{name}” does not exist."), "It may have been removed.");
-        return Err(Rejection::new(StatusCode::NOT_FOUND, &title, text, "vtq schedule list"));
+        return Err(not_found(name));
     };
     let action = match form.action {
         Action::Pause => "schedule_pause",

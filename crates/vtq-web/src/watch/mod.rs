@@ -17,6 +17,7 @@ use vtq::admin::{
     Cause, Common, DeadLetter, DeadLetterCounts, Deaths, Diagnosis, Exact, KindTotals, RedriveFilter,
     ShardDifference, Simulation, TimeToDeadLetter, Totals,
 };
+use vtq::schedule::ScheduleOutcome;
 use vtq::worker::WorkerHealth;
 use vtq::{MessageId, Queue, ShardCounters, Vtq};
 
@@ -102,6 +103,7 @@ pub(crate) struct Watch {
     pub(crate) worker: Option<WorkerHealth>,
     snapshot: Cached<Snapshot>,
     findings: Cached<Vec<Diagnosis>>,
+    schedule_outcomes: Cached<Vec<ScheduleOutcome>>,
     totals: Cached<Vec<Totals>>,
     kind_totals: Cached<Vec<KindTotals>>,
     dead_letter_counts: Cached<Vec<DeadLetterCounts>>,
@@ -131,6 +133,7 @@ impl Watch {
             worker,
             snapshot: Cached::default(),
             findings: Cached::with_weight(|_| 2),
+            schedule_outcomes: Cached::default(),
             totals: Cached::default(),
             kind_totals: Cached::default(),
             dead_letter_counts: Cached::default(),
@@ -217,6 +220,12 @@ impl Watch {
     pub(crate) async fn findings(&self) -> Result<Arc<Vec<Diagnosis>>, QueryError> {
         let vtq = self.priority_vtq.clone();
         self.unless_unavailable(self.findings.get(async move { vtq.doctor(&[]).await })).await
+    }
+
+    /// Returns the outcome of each schedule.
+    pub(crate) async fn schedule_outcomes(&self) -> Result<Arc<Vec<ScheduleOutcome>>, QueryError> {
+        let vtq = self.priority_vtq.clone();
+        self.schedule_outcomes.get(async move { vtq.schedule_outcomes().await }).await
     }
 
     /// Returns the cumulative statistics that workers have recorded.

@@ -8,6 +8,7 @@ use crate::admin::undo::Undo;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
+use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule};
 use crate::queue::{Queue, run};
 use crate::shards::merge::{Batch, Merge, merge_fields};
 use crate::sql::call::{self, Caller, Driver, column};
@@ -66,6 +67,17 @@ impl Queue {
     /// `vtq.cancel`
     pub async fn cancel(&self, id: MessageId) -> Result<bool> {
         run!(self.vtq.of_id(id).await?, "cancel messages in", cancel, &self.name, id)
+    }
+
+    /// Makes a queued message due after a delay or at a time, unless it is running or suspended. It keeps its ID,
+    /// attempts and keys.
+    ///
+    /// # Errors
+    /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the message would expire first.
+    /// # SQL
+    /// `vtq.reschedule`
+    pub async fn reschedule(&self, id: MessageId, due: impl Into<DueTime>) -> Result<RescheduleOutcome> {
+        run!(self.vtq.of_id(id).await?, "reschedule a message of", reschedule, &self.name, id, due.into())
     }
 
     /// Makes a delayed or retrying message due now. Returns `false` for any other message.

@@ -3,7 +3,8 @@
 use tokio_postgres::GenericClient;
 use tokio_postgres::error::SqlState;
 
-use super::file::{checksum, hex_digest, run_file};
+use super::digest;
+use super::file::{checksum, run_file};
 use super::history::{FUNCTIONS_VERSION, History, record};
 use super::revision::REVISION;
 use crate::error::{Error, Result};
@@ -100,9 +101,20 @@ pub(super) async fn drop_unused<C: Caller>(client: &C) -> Result<()> {
 pub(super) fn digests() -> (Vec<String>, Vec<String>) {
     let definitions = sql::FUNCTIONS.iter().chain(sql::PGMQ).flat_map(Definition::all);
     definitions
-        .map(|function| (format!("{}.{}", function.schema, function.name), hex_digest(&[function.body])))
-        .chain([(format!("vtq.{REVISION_FUNCTION}"), hex_digest(&[&revision_body()]))])
+        .map(|function| (format!("{}.{}", function.schema, function.name), digest::of_body(function.body)))
+        .chain([(format!("vtq.{REVISION_FUNCTION}"), digest::of_body(&revision_body()))])
         .unzip()
+}
+
+/// Returns a statement for a printed script. It fails if a tool has changed the functions of these files on their way.
+pub(super) fn verification_sql(files: &'static [File]) -> String {
+    let (names, digests): (Vec<String>, Vec<String>) = files
+        .iter()
+        .flat_map(Definition::all)
+        .map(|function| (format!("{}.{}", function.schema, function.name), digest::of_body(function.body)))
+        .unzip();
+    let literal = |values: Vec<String>| format!("{{{}}}", values.join(",\n"));
+    install::require_digests(&literal(names), &literal(digests))
 }
 
 async fn clean_up<C: Caller>(client: &C, is_installed: bool) -> Result<()> {
@@ -168,7 +180,8 @@ async fn replace<C: GenericClient>(client: &C, name: &str, text: &str) -> Result
 pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
     let definitions: Vec<Definition<'_>> = sql::FUNCTIONS.iter().flat_map(Definition::all).collect();
     let names: Vec<&str> = definitions.iter().map(|definition| definition.name).collect();
-    let digests: Vec<String> = definitions.iter().map(|definition| hex_digest(&[definition.body])).collect();
+    let digests: Vec<String> =
+        definitions.iter().map(|definition| digest::of_body(definition.body)).collect();
     let paths: Vec<Option<&str>> = definitions.iter().map(|definition| definition.search_path).collect();
     let setting_cts: Vec<i32> = definitions.iter().map(|definition| definition.setting_ct).collect();
     let definers: Vec<bool> = definitions.iter().map(|definition| definition.is_definer).collect();

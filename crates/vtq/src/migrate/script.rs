@@ -168,7 +168,10 @@ fn run_file(migration: &Migration, file: &File) -> String {
 }
 
 fn install_functions(is_pgmq_wanted: bool) -> String {
-    let files = |files: &[File]| files.iter().map(|file| execute(file.text)).collect::<Vec<_>>().join("\n");
+    let files = |files: &'static [File]| {
+        let installs = files.iter().map(|file| execute(file.text));
+        installs.chain([execute(&functions::verification_sql(files))]).collect::<Vec<_>>().join("\n")
+    };
     format!(
         "EXECUTE {runners} INTO grantees USING {names};
 {functions}

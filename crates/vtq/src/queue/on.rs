@@ -32,6 +32,7 @@ use crate::message::{Lease, Message, MessageId};
 use crate::name::QueueName;
 use crate::queue::Queue;
 use crate::queue::read::{self, ReadOptions};
+use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule};
 use crate::queue::result;
 use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
 use crate::queue::settle::{self, Fate, Settled};
@@ -189,6 +190,11 @@ impl<C: GenericClient> QueueOn<'_, C> {
     /// As [`Queue::cancel`].
     pub async fn cancel(&self, id: MessageId) -> Result<bool> {
         bulk::cancel(self.client, self.name, id).await
+    }
+
+    /// As [`Queue::reschedule`].
+    pub async fn reschedule(&self, id: MessageId, due: impl Into<DueTime>) -> Result<RescheduleOutcome> {
+        reschedule(self.client, self.name, id, due.into()).await
     }
 
     /// As [`Queue::run_now`].

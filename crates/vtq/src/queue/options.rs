@@ -57,6 +57,10 @@ pub enum Created {
 }
 
 impl QueueOptions {
+    /// The options that name a queue for notices. For the CLI.
+    #[doc(hidden)]
+    pub const NOTICES: [&'static str; 2] = ["on_dead", "on_redrive"];
+
     /// Creates an empty set of options.
     pub fn new() -> Self {
         Self::default()
@@ -133,6 +137,31 @@ impl QueueOptions {
         }
     }
 
+    /// As [`on_dead`](Self::on_dead), but each notification also has the text for a webhook of Slack or Discord.
+    pub fn on_dead_for_chat(self, queue: impl Into<String>, every: Option<Duration>) -> Self {
+        let mut value = json!({ "queue": queue.into(), "chat": true });
+        if let Some(every) = every {
+            value["every"] = every.as_secs_f64().into();
+        }
+        self.with("on_dead", value)
+    }
+
+    /// Sets a queue that receives a notification for each dead letter that is retried. With `every`, it receives one per
+    /// cause in that period. Default: none.
+    pub fn on_redrive(self, queue: impl Into<String>, every: Option<Duration>) -> Self {
+        let queue = queue.into();
+        match every {
+            Some(every) => self.with("on_redrive", json!({ "queue": queue, "every": every.as_secs_f64() })),
+            None => self.with("on_redrive", queue),
+        }
+    }
+
+    /// Sets after how many consecutive deliveries that never started a message is dead-lettered, 1 to 32767. They also
+    /// count toward the maximum attempts. Default: 5.
+    pub fn max_unstarted(self, max_unstarted: u16) -> Self {
+        self.with("max_unstarted", max_unstarted)
+    }
+
     /// Sets how many messages can run concurrently across all workers, 1 to 1000000. Default: `None`, for no limit.
     pub fn max_in_flight(self, limit: impl Into<Option<u32>>) -> Self {
         self.with("max_in_flight", limit.into())
@@ -177,8 +206,8 @@ impl QueueOptions {
 
     /// Resets an option, such as `max_attempts`, to the default for all queues or else the built-in one.
     pub fn reset(self, option: &str) -> Self {
-        // `on_dead` is reset with null, because `default` is a valid queue name.
-        let value = if option == "on_dead" { Value::Null } else { "default".into() };
+        // These are reset with null, because `default` is a valid queue name.
+        let value = if Self::NOTICES.contains(&option) { Value::Null } else { "default".into() };
         self.with(option, value)
     }
 

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use croner::parser::CronParser;
 
 use super::expression::{self, Expression};
+use super::interval;
 use super::zone::{self, Zone};
 use crate::error::{Error, Result, quoted};
 
@@ -19,6 +20,8 @@ use crate::error::{Error, Result, quoted};
 /// day. A time that a clock change skips runs at the end of the gap. A repeated time runs only at its first occurrence.
 /// An expression with `*` in the hour field follows elapsed time.
 ///
+/// An interval, such as `@every 90m`, occurs at its multiples since the Unix epoch. Its zone must be UTC.
+///
 /// # Examples
 /// ```
 /// let cron = vtq::schedule::Cron::new("30 2 * * *", "Europe/Berlin")?;
@@ -31,9 +34,17 @@ use crate::error::{Error, Result, quoted};
 pub struct Cron {
     expression: String,
     zone: Zone,
-    parsed: croner::Cron,
-    /// Whether runs follow the wall clock, each time once per day, rather than elapsed time.
-    is_by_the_clock: bool,
+    timing: Timing,
+}
+
+#[derive(Clone)]
+enum Timing {
+    /// Runs follow the wall clock, each time once per day.
+    WallClock(croner::Cron),
+    ElapsedTime(croner::Cron),
+    Interval {
+        seconds: i64,
+    },
 }
 
 impl Cron {
@@ -46,10 +57,18 @@ impl Cron {
     /// expression is invalid, means something else in other schedulers, or never occurs (such as February 30).
     pub fn new(expression: &str, timezone: &str) -> Result<Self> {
         let zone = zone(timezone)?;
+        if let Some(seconds) = interval::read(expression) {
+            let seconds = seconds.map_err(|why| refusal(expression, why))?;
+            if !matches!(zone.name(), "UTC" | "Etc/UTC") {
+                let rule = "an interval counts elapsed time, so its zone must be UTC";
+                return Err(Error::invalid(format!("timezone {} is not allowed: {rule}", quoted(timezone))));
+            }
+            return Ok(Self { expression: expression.into(), zone, timing: Timing::Interval { seconds } });
+        }
         let read = expression::read(expression).map_err(|why| refusal(expression, &why))?;
         let cron = Self::of(expression, zone, &read)?;
         // An expression with a year is valid even if all its runs are in the past.
-        let has_year = cron.parsed.pattern.as_str().split(' ').count() == 7;
+        let has_year = read.plain.split(' ').count() == 7;
         if !has_year && cron.next_after(Utc::now()).is_none() {
             return Err(refusal(expression, "it never occurs"));
         }
@@ -71,7 +90,8 @@ impl Cron {
             let why = error.to_string();
             refusal(expression, why.trim_end_matches('.'))
         })?;
-        Ok(Self { expression: expression.into(), zone, parsed, is_by_the_clock: read.names_hours })
+        let timing = if read.names_hours { Timing::WallClock(parsed) } else { Timing::ElapsedTime(parsed) };
+        Ok(Self { expression: expression.into(), zone, timing })
     }
 
     /// Returns the expression as it was given.
@@ -86,13 +106,20 @@ impl Cron {
 
     /// Returns the first occurrence after a timestamp, or `None` if there are no more.
     pub fn next_after(&self, after: DateTime<Utc>) -> Option<DateTime<Utc>> {
-        if !self.is_by_the_clock {
-            return self.next_by_elapsed_time(after);
+        match &self.timing {
+            Timing::WallClock(parsed) => self.next_by_wall_clock(parsed, after),
+            Timing::ElapsedTime(parsed) => self.next_by_elapsed_time(parsed, after),
+            Timing::Interval { seconds } => {
+                DateTime::from_timestamp((after.timestamp().div_euclid(*seconds) + 1) * seconds, 0)
+            }
         }
+    }
+
+    fn next_by_wall_clock(&self, parsed: &croner::Cron, after: DateTime<Utc>) -> Option<DateTime<Utc>> {
         // Find the next local time without regard to the zone, and then convert it to UTC.
         let mut wall = self.zone.wall(after);
         loop {
-            wall = self.parsed.find_next_occurrence(&wall.and_utc(), false).ok()?.naive_utc();
+            wall = parsed.find_next_occurrence(&wall.and_utc(), false).ok()?.naive_utc();
             let at = self.zone.first_shown(wall)?;
             // The result is not later if this local time is a repeat, or lies in a gap whose run has already fired.
             if at > after {
@@ -102,12 +129,12 @@ impl Cron {
     }
 
     /// Returns the next run by elapsed time. In an hour that the clock repeats, runs occur twice.
-    fn next_by_elapsed_time(&self, after: DateTime<Utc>) -> Option<DateTime<Utc>> {
+    fn next_by_elapsed_time(&self, parsed: &croner::Cron, after: DateTime<Utc>) -> Option<DateTime<Utc>> {
         let (mut from, mut counts_itself) = (after, false);
         loop {
             let offset = self.zone.offset(from);
             let wall = (from.naive_utc() + offset).and_utc();
-            let next = self.parsed.find_next_occurrence(&wall, counts_itself).ok()? - offset;
+            let next = parsed.find_next_occurrence(&wall, counts_itself).ok()? - offset;
             match self.zone.next_change(from) {
                 // The UTC offset changes before this run, so search again from the change.
                 Some(change) if change <= next => (from, counts_itself) = (change, true),

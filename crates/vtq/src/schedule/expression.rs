@@ -195,10 +195,9 @@ fn nickname(text: &str) -> Result<&'static str, String> {
         let word = text.split(' ').next().unwrap_or_default().to_ascii_lowercase();
         let why = match word.as_str() {
             "@reboot" => "; schedules are stored in the database and cannot run at process startup",
-            "@every" => "; every 5 minutes is */5 * * * *",
             _ => "",
         };
-        format!("it must be @hourly, @daily, @weekly, @monthly, @yearly, or five fields{why}")
+        format!("it must be @hourly, @daily, @weekly, @monthly, @yearly, an interval such as @every 90m, or five fields{why}")
     })
 }
 

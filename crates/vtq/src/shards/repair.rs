@@ -7,6 +7,7 @@ use super::compare::renames;
 use crate::client::Vtq;
 use crate::error::{Error, ErrorKind, Result};
 use crate::name::QueueName;
+use crate::queue::options::QueueOptions;
 use crate::sql::shards::{COPY_QUEUE, COPY_SUBSCRIPTIONS, SUBSCRIPTIONS};
 
 impl Vtq {
@@ -25,10 +26,11 @@ impl Vtq {
         let Some(options) = catalogs.iter().find_map(|catalog| catalog.queues.get(name)) else {
             return Err(Error::new(ErrorKind::Refused, format!("queue `{name}` was dropped concurrently")));
         };
-        // The queue that `on_dead` names must exist first. That queue cannot have an `on_dead` option itself.
-        let on_dead =
-            options.stored.get("on_dead").and_then(|value| value.get("queue").unwrap_or(value).as_str());
-        for name in on_dead.into_iter().chain([name]) {
+        // The queues that receive its notices must exist first. They send no notices themselves.
+        let receivers = QueueOptions::NOTICES.map(|option| {
+            options.stored.get(option).and_then(|value| value.get("queue").unwrap_or(value).as_str())
+        });
+        for name in receivers.into_iter().flatten().chain([name]) {
             self.copy_queue(name, &catalogs).await?;
         }
         Ok(())

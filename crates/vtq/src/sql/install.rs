@@ -238,6 +238,20 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._batch
 pub(super) const HAS_WORKER_STATES: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'unavailable_handlers')";
 
+/// Whether a row `p` of `pg_proc` matches `f.digest`: see `migrate/digest.rs`. It cannot be a SQL function, because it
+/// checks those.
+macro_rules! has_digest {
+    () => {
+        "(encode(sha256(convert_to(p.prosrc, 'UTF8')), 'hex') = left(f.digest, 64) OR right(f.digest, 64) = encode(sha256(convert_to(
+            translate(regexp_replace(p.prosrc, '^[ ' || chr(9) || ']*-{2}.*', '', 'gn'), ' ' || chr(9) || chr(10) || chr(13), ''), 'UTF8'
+        )), 'hex'))"
+    };
+}
+
+/// Whether migration 19 has run.
+pub(super) const HAS_SCHEDULE_OUTCOMES: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._schedule') AND a.attname = 'last_success_at')";
+
 /// Whether migration 15 has run.
 pub(super) const HAS_OUTCOME_ERRORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'outcome_errors')";
@@ -245,17 +259,49 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worke
 /// Lists the functions that are missing, differ from their definition, or have the default privileges that a restore
 /// without ACLs leaves. The parameters are parallel arrays: name, digest of the body, `search_path`, number of
 /// settings, and SECURITY DEFINER.
-pub(crate) const CHANGED_FUNCTIONS: &str = "\
+pub(crate) const CHANGED_FUNCTIONS: &str = concat!(
+    "\
 SELECT f.name FROM unnest($1, $2, $3, $4, $5) AS f (name, digest, path, setting_ct, is_definer)
 WHERE NOT EXISTS (
     SELECT FROM pg_proc AS p
     WHERE p.pronamespace = to_regnamespace('vtq') AND p.proname = f.name
-        AND encode(sha256(convert_to(p.prosrc, 'UTF8')), 'hex') = f.digest
+        AND ",
+    has_digest!(),
+    "
         AND p.prosecdef = f.is_definer AND coalesce(cardinality(p.proconfig), 0) = f.setting_ct
         AND (f.path IS NULL OR 'search_path=' || f.path = ANY (p.proconfig))
         AND p.proacl IS NOT NULL
 )
-ORDER BY f.name";
+ORDER BY f.name"
+);
+
+/// A statement that fails unless the functions have these digests. Both arguments are array literals.
+///
+/// It has none of the characters that tools take for placeholders.
+pub(crate) fn require_digests(names: &str, digests: &str) -> String {
+    format!(
+        "DO $vtq_check$
+DECLARE
+    changed text;
+BEGIN
+    SELECT min(f.name) INTO changed
+    FROM unnest(CAST('{names}' AS text[]), CAST('{digests}' AS text[])) AS f (name, digest)
+    WHERE NOT EXISTS (
+        SELECT FROM pg_catalog.pg_proc AS p
+        WHERE p.proname = CAST(split_part(f.name, '.', 2) AS name)
+            AND p.pronamespace = to_regnamespace(split_part(f.name, '.', 1)) AND {has_digest}
+        OFFSET 0
+    );
+    IF changed IS NOT NULL THEN
+        RAISE USING ERRCODE = 'VT005',
+            MESSAGE = 'this script was changed after vtq printed it, so it is rolled back. Function ' || changed || ' differs',
+            HINT = 'A migration tool may have replaced question marks, percent signs or colons. Send the text unchanged, or run vtq migrate.';
+    END IF;
+END;
+$vtq_check$;",
+        has_digest = has_digest!(),
+    )
+}
 
 pub(crate) const HAS_MIGRATIONS: &str = "SELECT to_regclass('vtq._migration') IS NOT NULL";
 /// Reads the revision columns through JSON, because an older schema lacks them.

@@ -18,6 +18,7 @@ SELECT * FROM vtq._check_backoff(NULL::jsonb, NULL::jsonb);
 SELECT * FROM vtq._check_joining(NULL::integer);
 SELECT * FROM vtq._copy_queues(NULL::jsonb);
 SELECT * FROM vtq._current_address(NULL::text, NULL::bigint);
+SELECT * FROM vtq._current_name(NULL::text);
 SELECT * FROM vtq._defaults();
 SELECT * FROM vtq._drop_steps(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._drop_unused_functions(NULL::text[], NULL::text[], NULL::boolean);

@@ -35,6 +35,10 @@ pub(super) const SITUATIONS: &str =
 pub(super) const TRY_STEPS: &str = "vtq.redrive_reopening";
 pub(super) const TRY_SITUATIONS: &str = "ended_backoff reset_tries kept_failure late_children";
 
+/// The further steps of the seeds with `BY_ID_SEED`. The second needs jobs with steps.
+pub(super) const BY_ID_STEPS: &str = "vtq.reschedule vtq.cancel_with_undo";
+pub(super) const FAMILY_STEPS: &str = "vtq.redrive_family";
+
 /// The model calls this too, but a history is too short for any retention to remove a message.
 const STEPS_WITHOUT_WRITES: &str = "vtq.maintain";
 
@@ -50,8 +54,6 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "they call vtq.read, vtq.run_now, vtq.sweep and the functions that record outcomes",
     ),
     ("vtq.redrive_with_ancestors", "it calls vtq.redrive"),
-    ("vtq.redrive_family", "it calls vtq.redrive_batch, and reopens waits as vtq.step_give_up does"),
-    ("vtq.cancel_with_undo", "it locks the message, and calls vtq.cancel_all"),
     ("vtq.inline_step", "it calls vtq._answer_steps"),
     ("vtq.schedule_run vtq.try_on_dead", "they send through vtq.send"),
     ("pgmq.send pgmq.send_batch pgmq.send_topic pgmq.send_batch_topic", "they send messages without keys"),
@@ -91,10 +93,20 @@ async fn every_public_function_that_writes_messages_is_a_step_or_an_exception() 
     let rows = client.query(sql, &[]).await.unwrap();
 
     let volatile: BTreeSet<&str> = rows.iter().map(|row| row.get(0)).collect();
-    let lists =
-        [STEPS, COPYING_STEPS, ADMIN_STEPS, JOB_STEPS, TRY_STEPS, STEPS_WITHOUT_WRITES, RESULT_STEPS, OTHERS]
-            .into_iter()
-            .chain(EXCEPTIONS.iter().map(|(names, _)| *names));
+    let lists = [
+        STEPS,
+        COPYING_STEPS,
+        ADMIN_STEPS,
+        JOB_STEPS,
+        TRY_STEPS,
+        BY_ID_STEPS,
+        FAMILY_STEPS,
+        STEPS_WITHOUT_WRITES,
+        RESULT_STEPS,
+        OTHERS,
+    ]
+    .into_iter()
+    .chain(EXCEPTIONS.iter().map(|(names, _)| *names));
     let listed: BTreeSet<&str> =
         lists.flat_map(str::split_whitespace).filter(|name| !name.contains("._")).collect();
 

@@ -1,6 +1,7 @@
 //! Generates histories. Each seed enables a random subset of the features and uses very few keys, so that a fault that
 //! needs many particular steps is likely to occur.
 
+mod by_id;
 mod family;
 mod steps;
 mod tries;
@@ -32,6 +33,9 @@ const FIRST_QUICK_SEED: u64 = FIRST_STEP_SEED + 10_000;
 
 /// The seeds from this one also have steps with attempts.
 pub(super) const FIRST_TRY_SEED: u64 = 1 << 43;
+
+/// Added to any other seed, this also generates the calls of `by_id`.
+pub(super) const BY_ID_SEED: u64 = 1 << 44;
 
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
@@ -193,11 +197,13 @@ pub(super) struct Generator {
     has_results: bool,
     has_steps: bool,
     has_tries: bool,
+    has_calls_by_id: bool,
 }
 
 impl Generator {
     pub(super) fn new(seed: u64) -> (Self, Setup) {
         let mut rng = StdRng::seed_from_u64(seed);
+        let (has_calls_by_id, seed) = (seed & BY_ID_SEED != 0, seed & !BY_ID_SEED);
         let administers = seed >= FIRST_ADMIN_SEED;
         let has_steps = seed >= FIRST_STEP_SEED;
         let is_quick = seed >= FIRST_QUICK_SEED && !seed.is_multiple_of(8);
@@ -282,9 +288,15 @@ impl Generator {
             has_results: setup.has_results,
             has_steps,
             has_tries: seed >= FIRST_TRY_SEED,
+            has_calls_by_id,
         };
         if has_family {
-            generator.beginning = generator.family().into_iter();
+            let mut steps = generator.family();
+            if has_calls_by_id {
+                // These steps create the family, and the later ones would end it.
+                steps.truncate(5);
+            }
+            generator.beginning = steps.into_iter();
         } else if has_late_child {
             generator.beginning = generator.late_child().into_iter();
         }
@@ -357,6 +369,16 @@ impl Generator {
         let share = if history.transactions.is_queue_locked() { 0.15 } else { 0.04 };
         if self.has_members && self.rng.random_bool(if self.has_steps { share / 3.0 } else { share }) {
             return Some(Step::Call(session, queue, self.batch_call(&world)));
+        }
+        if self.has_calls_by_id && self.rng.random_bool(0.2) {
+            // A family is found without locks, so the rules know it only if the call runs alone.
+            let is_alone = history.transactions.open_ct() + history.transactions.active_ct() == 0;
+            let call = if self.has_steps && is_alone && self.rng.random() {
+                self.family_retry(queue, &world)
+            } else {
+                self.call_by_id(queue, &world)
+            };
+            return Some(Step::Call(session, queue, call?));
         }
         // The engine's requests take no locks, so the rules know their effect only if they run alone.
         if self.has_tries

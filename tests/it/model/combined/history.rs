@@ -440,6 +440,10 @@ impl<'a> History<'a> {
                         self.log(session, &format!("-- {code}"));
                         Check::rejection(code, &pending.statement, &visibility, self.now)?;
                     }
+                    "22023" if matches!(pending.statement.call, Call::Reschedule { .. }) => {
+                        self.log(session, "-- 22023");
+                        Check::rejection("22023", &pending.statement, &visibility, self.now)?;
+                    }
                     // A snapshot may hide the children.
                     "22023"
                         if !visibility.older.is_empty() && describe(&error).contains("has no children") =>

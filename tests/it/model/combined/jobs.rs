@@ -67,6 +67,13 @@ impl JobStep {
         (self.state, self.value, self.ended_at) = (state, value, Some(now));
     }
 
+    pub(super) fn reopen(&mut self) {
+        (self.state, self.due, self.was_reopened) = (StepState::Done, None, true);
+        if self.value.is_null() {
+            (self.state, self.ended_at) = (StepState::Open, None);
+        }
+    }
+
     pub(super) fn has_failed(&self) -> bool {
         matches!(self.state, StepState::Failed | StepState::TimedOut)
     }

@@ -30,6 +30,7 @@ use history::SEVERAL_WAITS;
 const SEEDS: u64 = 30;
 const ADMIN_SEEDS: u64 = 14;
 const STEP_SEEDS: u64 = 20;
+const BY_ID_SEEDS: u64 = 8;
 const RESTORE_SEEDS: u64 = 2;
 const STEPS: usize = 80;
 
@@ -86,6 +87,17 @@ async fn histories_with_steps_follow_the_rules() {
 async fn histories_with_tries_follow_the_rules() {
     let needed = format!("{} {}", coverage::TRY_STEPS, coverage::TRY_SITUATIONS);
     search_seeds(generator::FIRST_TRY_SEED, STEP_SEEDS, &needed).await;
+}
+
+#[tokio::test]
+async fn histories_that_reschedule_follow_the_rules() {
+    search_seeds(generator::BY_ID_SEED, BY_ID_SEEDS, coverage::BY_ID_STEPS).await;
+}
+
+#[tokio::test]
+async fn histories_that_retry_families_follow_the_rules() {
+    let needed = format!("{} retried_family", coverage::FAMILY_STEPS);
+    search_seeds(generator::BY_ID_SEED + generator::FIRST_STEP_SEED, BY_ID_SEEDS, &needed).await;
 }
 
 /// The rules know nothing of a restore, so every batch and every parent must end as it would without one.

@@ -54,6 +54,9 @@ impl Statement {
             | Call::PgmqSetVt { n, .. }
             | Call::RunNow(Selection::One(n))
             | Call::Cancel { n }
+            | Call::Reschedule { n, .. }
+            | Call::CancelWithUndo { n, .. }
+            | Call::RedriveFamily { n }
             | Call::Purge { n }
             | Call::Resend { n, .. }
             | Call::Import { n, .. }
@@ -167,6 +170,11 @@ impl Statement {
             }
             Call::RunNow(Selection::One(_)) => format!("vtq.run_now('{q}', {id})"),
             Call::RunNow(Selection::Matching(filter)) => format!("vtq.run_now_all('{q}', {})", filter.sql()),
+            Call::Reschedule { delay, .. } => format!("vtq.reschedule('{q}', {id}, '{delay} h')"),
+            Call::CancelWithUndo { operation, .. } => {
+                format!("vtq.cancel_with_undo('{q}', {id}, {})", operation_id(*operation))
+            }
+            Call::RedriveFamily { .. } => format!("vtq.redrive_family('{q}', {id})"),
             Call::Cancel { .. } => format!("vtq.cancel('{q}', {id})"),
             Call::CancelAll { filter, qty, operation } => {
                 format!(

@@ -69,6 +69,17 @@ pub(super) enum Call {
     SetLimit(usize),
     SetPausing(bool),
     RunNow(Selection),
+    Reschedule {
+        n: i64,
+        delay: i64,
+    },
+    CancelWithUndo {
+        n: i64,
+        operation: i64,
+    },
+    RedriveFamily {
+        n: i64,
+    },
     Cancel {
         n: i64,
     },
@@ -176,7 +187,10 @@ impl Call {
             Self::Handle { request, .. } => {
                 matches!(request, Request::Start { .. } | Request::CancelChildren { .. })
             }
-            _ => matches!(self, Self::MoveAll { .. } | Self::Undo { .. } | Self::Signal { .. }),
+            _ => matches!(
+                self,
+                Self::MoveAll { .. } | Self::Undo { .. } | Self::Signal { .. } | Self::RedriveFamily { .. }
+            ),
         }
     }
 

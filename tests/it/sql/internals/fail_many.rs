@@ -120,3 +120,19 @@ async fn a_lease_that_is_listed_twice_is_recorded_once() {
     assert_eq!(s.values::<String>(&sql).await, ["deferred", "deferred"]);
     assert_eq!(s.value::<i32>("SELECT refunded_ct FROM vtq.q WHERE msg_id = 1").await, 1);
 }
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn unknown_kind_is_recognized_by_its_code_and_is_not_an_error() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', '1'); SELECT vtq.read('q')").await;
+
+    let deferral = r#"[{"msg_id": 1, "read_ct": 1, "verb": "defer", "wait": 60, "reason": "any", "lacks_handler": true}]"#;
+    s.run(&format!("SELECT vtq._fail_many('q', '{deferral}', false, NULL)")).await;
+
+    assert_eq!(
+        s.count(r#"vtq.find('q', '{"wait_reason": "unknown_kind"}') WHERE error_code IS NULL"#).await,
+        1
+    );
+    assert_eq!(s.count("vtq.metrics('q') WHERE last_error_class IS NULL").await, 1);
+}

@@ -206,13 +206,14 @@ async fn records_of_scheduled_runs_are_removed_after_a_day() {
     let s = with_schedule().await;
     s.run(
         "INSERT INTO vtq._tick (name, tick_at, queue, msg_id, sent_at)
-        SELECT 's', now() - age, 'q', 0, now() FROM unnest('{23 h,25 h,40 days}'::interval[]) AS age",
+        SELECT 's', now() - age - n * interval '1 s', 'q', 0, now()
+        FROM unnest('{23 h,25 h,40 days}'::interval[]) AS age, generate_series(1, 30) AS n",
     )
     .await;
 
     s.run(&fire_call(&s).await).await;
 
-    assert_eq!(s.count("vtq._tick").await, 2);
+    assert_eq!(s.count("vtq._tick").await, 31);
     s.run("SELECT vtq.schedule_remove('s')").await;
     assert_eq!(s.count("vtq._tick").await, 0);
 }

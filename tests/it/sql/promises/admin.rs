@@ -10,7 +10,7 @@ fn defaults() -> Value {
         "backoff": {"kind": "exponential", "base": 5, "max": 300, "jitter": 0.15}, "archive_retention": "7 days",
         "attempts_retention": "30 days", "dlq_retention": null, "priorities": [0], "aging": "1 hour",
         "exclusive_limit": 1, "group_on_dead": "continue", "on_dead": null, "max_in_flight": null, "rate": null, "key_rate": null,
-        "unlogged": false, "circuit_breaker": true, "compaction": false, "auto_ddl": true})
+        "unlogged": false, "circuit_breaker": true, "compaction": false, "auto_ddl": true, "on_redrive": null, "max_unstarted": 5})
 }
 
 async fn options(s: &Session) -> Value {
@@ -132,7 +132,7 @@ async fn create_queue_validates_options() {
     let levels = "but must list 1 to 16 different whole numbers from -32768 to 32767, in delivery order";
     let known = "valid options are aging, archive_retention, attempts_retention, auto_ddl, backoff, circuit_breaker, \
                  compaction, dlq_retention, exclusive_limit, \
-                 group_on_dead, key_rate, max_attempts, max_in_flight, on_ack, on_dead, priorities, rate, timeout, \
+                 group_on_dead, key_rate, max_attempts, max_in_flight, max_unstarted, on_ack, on_dead, on_redrive, priorities, rate, timeout, \
                  unlogged, visibility_timeout";
     let cases = [
         ("[]", format!("options [] {object}")),

@@ -145,6 +145,14 @@ async fn an_open_breaker_is_reported_with_its_start_and_the_last_error() {
     let sql = "SELECT state, since = '2026-01-02T03:04:05Z' AS is_start, last_error FROM vtq.health('q')";
     let open = json!({"state": "breaker_open", "is_start": true, "last_error": "Timeout: card 4242"});
     assert_eq!(s.row(sql).await, open);
+
+    s.run("SELECT vtq.send('q', '1'); SELECT vtq.dead_letter('q', msg_id, read_ct, 'by_operator') FROM vtq.read('q')").await;
+    let finding: String =
+        s.value("SELECT says || remedy FROM vtq._diagnose('{q}') WHERE code = 'queue.breaker_open'").await;
+    assert!(
+        finding.contains("being dead-lettered: 1 so far") && finding.contains("vtq pause q"),
+        "{finding}"
+    );
 }
 
 #[tokio::test]
@@ -294,4 +302,21 @@ async fn pgmq_metrics_count_due_keyed_messages_as_visible() {
     let counts = s.row("SELECT queue_length, queue_visible_length FROM pgmq.metrics_all()").await;
     assert_eq!(counts, json!({"queue_length": 5, "queue_visible_length": 2}));
     assert_eq!(s.count("pgmq.read('q', 30, 9)").await, 2);
+}
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn failures_count_only_until_their_jobs_advance() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "SELECT vtq.send_batch('q', '{1,2,3,4,5,6}');
+        SELECT vtq.step_save('q', msg_id, read_ct, 'first', '1'), vtq.fail('q', msg_id, read_ct, '429', '0') FROM vtq.read('q', qty => 6);
+        SELECT vtq.read('q', '1 h', 6)",
+    )
+    .await;
+    assert_eq!(s.value::<String>("SELECT state FROM vtq.health('q')").await, "failing");
+
+    s.run("SELECT vtq.step_save('q', n, 2, 'second', '1') FROM generate_series(1, 6) AS n").await;
+
+    assert_eq!(s.value::<String>("SELECT state FROM vtq.health('q')").await, "healthy");
 }

@@ -105,6 +105,8 @@ mod rename;
 #[cfg(feature = "all-tests")]
 mod repeated_calls;
 #[cfg(feature = "all-tests")]
+mod reschedule;
+#[cfg(feature = "all-tests")]
 mod resend;
 #[cfg(feature = "all-tests")]
 mod restore;
@@ -112,6 +114,10 @@ mod restore;
 mod results;
 #[cfg(feature = "all-tests")]
 mod schedule;
+#[cfg(feature = "all-tests")]
+mod schedule_intervals;
+#[cfg(feature = "all-tests")]
+mod schedule_runs;
 #[cfg(feature = "all-tests")]
 mod search;
 #[cfg(feature = "all-tests")]

@@ -112,3 +112,56 @@ async fn notice_that_waits_for_a_rename_of_its_queue_is_sent() {
     dead.await.unwrap();
     assert_eq!(s.count("vtq.pages").await, 1);
 }
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn chat_text_mentions_nobody_and_fits_the_limits() {
+    let s = with_notices(r#"{"queue": "alerts", "chat": true}"#).await;
+    s.send().await;
+
+    s.run("SELECT vtq.fail('q', msg_id, read_ct, '``` @everyone <!channel> <@U1> ' || repeat('&', 5000)) FROM vtq.read('q')").await;
+
+    for (key, limit) in [("content", 2000), ("text", 4000)] {
+        let text: String = s.value(&format!("SELECT message ->> '{key}' FROM vtq.alerts")).await;
+        assert!(text.contains("q/1") && text.contains("everyone") && text.len() <= limit, "{text}");
+        assert!(!text.contains('@') && !text.contains("<!") && text.matches("```").count() == 2, "{text}");
+    }
+}
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn retried_dead_letter_sends_a_notice_with_its_new_id() {
+    let s = with_notices("null").await;
+    s.run(
+        r#"SELECT vtq.set_queue('q', '{"on_redrive": "alerts"}'), vtq.create_queue('other');
+        SELECT vtq.rename_queue('alerts', 'news'), vtq.send_batch('q', '{1,2}');
+        SELECT vtq.fail('q', msg_id, read_ct, 'no') FROM vtq.read('q', qty => 2)"#,
+    )
+    .await;
+
+    s.run("SELECT vtq.redrive('q', 1); SELECT vtq.redrive_to('q', 'other')").await;
+
+    let notices = "SELECT concat_ws(' ', m ->> 'event', m -> 'msg_id', m ->> 'to_queue', m -> 'new_msg_id', m -> 'text')
+        FROM (SELECT message AS m FROM vtq.news ORDER BY msg_id) AS n";
+    assert_eq!(s.values::<String>(notices).await, ["redriven 1 q 1", "redriven 2 other 1"]);
+    assert_eq!(s.code("SELECT vtq.drop_queue('news')").await, "VT005");
+    assert_eq!(s.code(r#"SELECT vtq.set_queue('news', '{"on_dead": "other"}')"#).await, "22023");
+}
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn doctor_accepts_a_worker_that_sends_notices_and_a_backup_role() {
+    let s = with_notices(r#""alerts""#).await;
+    let db = s.database();
+
+    s.run(&format!(
+        "CREATE ROLE {db}_worker; SELECT vtq.grant('q', '{db}_worker', 'work'); CREATE ROLE {db}_backup;
+        GRANT USAGE ON SCHEMA vtq TO {db}_backup; GRANT SELECT ON ALL TABLES IN SCHEMA vtq TO {db}_backup"
+    ))
+    .await;
+
+    assert_eq!(
+        s.values::<String>("SELECT remedy FROM vtq.doctor() WHERE object LIKE 'role %'").await,
+        [""; 0]
+    );
+}

@@ -249,3 +249,26 @@ async fn every_call_that_needs_the_missing_table_shows_the_fix() {
     }
     assert_eq!(s.values::<i64>("SELECT vtq.extend('q', '{1}', '{1}')").await, [1], "the lease is as it was");
 }
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn max_unstarted_limits_the_deliveries_that_never_started() {
+    for (defaults, options, limit) in
+        [("{}", "{}", 5), ("{}", r#"{"max_unstarted": 8}"#, 8), (r#"{"max_unstarted": 2}"#, "{}", 2)]
+    {
+        let s = Session::with_queue(options).await;
+        s.run(&format!("SELECT vtq.set_defaults('{defaults}'), vtq.send('q', '1', max_attempts => 20)"))
+            .await;
+
+        let mut deliveries = 0;
+        while !s.read(1).await.is_empty() {
+            deliveries += 1;
+            s.run("UPDATE vtq.q SET started_read_ct = 0, vt = ready_at + interval '1 microsecond'").await;
+        }
+        s.run("SELECT vtq.sweep('q', 10)").await;
+
+        assert_eq!(deliveries, limit);
+        let reason: String = s.value("SELECT headers #>> '{vtq_dead_letter,reason}' FROM vtq.q_dlq").await;
+        assert_eq!(reason, "never_started");
+    }
+}

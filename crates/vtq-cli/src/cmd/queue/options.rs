@@ -13,11 +13,16 @@ use crate::args::queue::{BackoffArgs, OptionArgs};
 /// Collects the given options under their SQL names. The database validates the values.
 pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
     let limit = |limit: Option<Limit>| limit.map(|Limit(duration)| duration.map_or(Value::Null, seconds));
-    let on_dead = args.on_dead.as_ref().map(|queue| match (queue.as_str(), args.on_dead_every) {
-        ("none", _) => Value::Null,
-        (queue, Some(every)) => json!({ "queue": queue, "every": seconds(every) }),
-        (queue, None) => json!(queue),
-    });
+    if args.chat && args.on_dead.is_none() && args.on_redrive.is_none() {
+        bail!("--chat requires --on-dead or --on-redrive");
+    }
+    let notice = |queue: &str, every: Option<Value>| match (queue, every, args.chat) {
+        ("none", ..) => Value::Null,
+        (_, None, false) => json!(queue),
+        (_, None, true) => json!({ "queue": queue, "chat": true }),
+        (_, Some(every), false) => json!({ "queue": queue, "every": every }),
+        (_, Some(every), true) => json!({ "queue": queue, "every": every, "chat": true }),
+    };
     let flags = [
         ("max_attempts", args.max_attempts.map(|number| json!(number))),
         ("visibility_timeout", args.vt.map(seconds)),
@@ -26,7 +31,9 @@ pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
         ("priorities", args.priorities.as_ref().map(|priorities| json!(priorities))),
         ("exclusive_limit", args.exclusive_limit.map(|number| json!(number))),
         ("group_on_dead", args.group_on_dead.and_then(choice)),
-        ("on_dead", on_dead),
+        ("on_dead", args.on_dead.as_deref().map(|queue| notice(queue, args.on_dead_every.map(seconds)))),
+        ("on_redrive", args.on_redrive.as_deref().map(|queue| notice(queue, None))),
+        ("max_unstarted", args.max_unstarted.map(|number| json!(number))),
         ("max_in_flight", args.max_in_flight.map(|number| json!(number.0))),
         ("rate", args.rate.as_ref().map(|rate| rate.0.clone())),
         ("key_rate", args.key_rate.as_ref().map(|rate| rate.0.clone())),
@@ -63,8 +70,9 @@ pub(super) fn unset(options: &mut Map<String, Value>, names: &[String]) -> anyho
     for name in names {
         let name = name.trim().trim_start_matches("--").to_ascii_lowercase().replace('-', "_");
         let name = if name == "vt" { "visibility_timeout".to_owned() } else { name };
-        // `on_dead` is reset with null, because "default" is a valid queue name.
-        let value = if name == "on_dead" { Value::Null } else { json!("default") };
+        // These are reset with null, because "default" is a valid queue name.
+        let value =
+            if vtq::QueueOptions::NOTICES.contains(&name.as_str()) { Value::Null } else { json!("default") };
         if options.insert(name.clone(), value).is_some() {
             bail!("option {name} is both set and unset");
         }

@@ -1,8 +1,9 @@
 //! `vtq schedule list`: the schedules and their state.
 
+use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use vtq::schedule::{ScheduleInfo, ScheduleState};
+use vtq::schedule::{RunOutcome, ScheduleInfo, ScheduleOutcome, ScheduleState};
 
 use crate::args::Global;
 use crate::args::schedule::ListArgs;
@@ -14,6 +15,10 @@ use crate::output::{Cell, Output, Table, Tone, timestamp};
 struct Document<'a> {
     #[serde(flatten)]
     info: &'a ScheduleInfo,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_outcome: Option<RunOutcome>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_success_at: Option<DateTime<Utc>>,
     #[serde(flatten)]
     payload: Option<Payload<'a>>,
 }
@@ -25,8 +30,10 @@ struct Payload<'a> {
 }
 
 pub(super) async fn run(global: &Global, output: Output, args: &ListArgs) -> anyhow::Result<Exit> {
-    let schedules = global.connect().await?.schedules().await?;
-    output.list(schedules.iter().map(|info| document(info, args.payload)), || table(&schedules))?;
+    let schedules = global.connect().await?.schedules_with_outcomes().await?;
+    output.list(schedules.iter().map(|(info, last)| document(info, last, args.payload)), || {
+        table(&schedules)
+    })?;
     if schedules.is_empty() {
         output.advise("there are no schedules. Add one with: vtq schedule add NAME");
         return Ok(Exit::Nothing);
@@ -34,16 +41,17 @@ pub(super) async fn run(global: &Global, output: Output, args: &ListArgs) -> any
     Ok(Exit::Done)
 }
 
-fn table(schedules: &[ScheduleInfo]) -> Table {
+fn table(schedules: &[(ScheduleInfo, ScheduleOutcome)]) -> Table {
     let heads = [
         "schedule", "cron", "zone", "queue", "next run", "last run", "sent", "skipped", "overlaps", "state",
         "reason",
     ];
     let mut table = Table::new(heads);
-    for info in schedules {
+    for (info, last) in schedules {
         let tone = match info.state {
             ScheduleState::Failing => Tone::Bad,
             ScheduleState::Paused | ScheduleState::Ended => Tone::Notable,
+            _ if failure(last).is_some() => Tone::Bad,
             _ => Tone::Plain,
         };
         table.row([
@@ -57,14 +65,14 @@ fn table(schedules: &[ScheduleInfo]) -> Table {
             Cell::number(info.skipped_total),
             Cell::number(info.overlap_total),
             Cell::text(info.state).tone(tone),
-            Cell::text(why(info)),
+            Cell::text(why(info, last)),
         ]);
     }
     table
 }
 
-/// Returns the pause, error or overlap that prevents a schedule from sending.
-fn why(info: &ScheduleInfo) -> String {
+/// Returns the pause, error or overlap that prevents a schedule from sending, or else its failed run.
+fn why(info: &ScheduleInfo, last: &ScheduleOutcome) -> String {
     match info.state {
         ScheduleState::Paused => {
             let until = info.paused_until.map(|at| format!("until {}", timestamp(at)));
@@ -74,10 +82,29 @@ fn why(info: &ScheduleInfo) -> String {
                 .collect::<Vec<_>>()
                 .join(", ")
         }
-        _ => info.error.as_deref().or(info.skip_reason()).unwrap_or_default().to_owned(),
+        _ => info
+            .error
+            .as_deref()
+            .or(info.skip_reason())
+            .map(str::to_owned)
+            .or_else(|| failure(last))
+            .unwrap_or_default(),
     }
 }
 
-fn document(info: &ScheduleInfo, has_payload: bool) -> Document<'_> {
-    Document { info, payload: has_payload.then_some(Payload { headers: &info.headers, message: &info.body }) }
+fn failure(last: &ScheduleOutcome) -> Option<String> {
+    match last.outcome? {
+        RunOutcome::Dead => Some("the latest finished run is dead".into()),
+        RunOutcome::Missed => Some("the latest run was missed".into()),
+        _ => None,
+    }
+}
+
+fn document<'a>(info: &'a ScheduleInfo, last: &ScheduleOutcome, has_payload: bool) -> Document<'a> {
+    Document {
+        info,
+        last_outcome: last.outcome,
+        last_success_at: last.last_success_at,
+        payload: has_payload.then_some(Payload { headers: &info.headers, message: &info.body }),
+    }
 }

@@ -7,6 +7,7 @@ use crate::client::Vtq;
 use crate::error::Result;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
+use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule};
 use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
 use crate::queue::settle::{self, Settled};
 use crate::queue::step::{self, SignalOutcome};
@@ -117,6 +118,11 @@ impl<C: SqlxConnection> QueueOnSqlx<'_, C> {
     /// As [`Queue::cancel`].
     pub async fn cancel(&mut self, id: MessageId) -> Result<bool> {
         bulk::cancel(&Sqlx::new(self.connection), self.name, id).await
+    }
+
+    /// As [`Queue::reschedule`].
+    pub async fn reschedule(&mut self, id: MessageId, due: impl Into<DueTime>) -> Result<RescheduleOutcome> {
+        reschedule(&Sqlx::new(self.connection), self.name, id, due.into()).await
     }
 
     /// As [`Queue::signal`]. Until the transaction ends, no outcome can be recorded for the job.

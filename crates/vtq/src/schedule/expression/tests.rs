@@ -131,7 +131,7 @@ fn ambiguous_or_meaningless_expression_is_rejected_with_a_suggestion() {
         ("H 2 * * *", "the Jenkins H syntax is not supported"),
         ("H/15 * * * *", "the Jenkins H syntax is not supported"),
         ("@reboot", "schedules are stored in the database"),
-        ("@every 5m", "every 5 minutes is */5 * * * *"),
+        ("@every 5ms", "whole seconds from 1 s to 365 days"),
         ("@fortnightly", "it must be @hourly, "),
         ("CRON_TZ=Asia/Tokyo 0 9 * * *", "set the time zone separately"),
         ("TZ=UTC 0 9 * * *", "set the time zone separately"),

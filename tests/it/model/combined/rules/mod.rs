@@ -15,6 +15,7 @@ macro_rules! ensure {
 
 mod batch;
 mod bulk;
+mod by_id;
 mod children;
 mod copies;
 mod orphans;
@@ -112,6 +113,9 @@ impl<'a> Check<'a> {
             }
             Call::SetLimit(limit) => self.after.options[self.queue as usize].exclusive_limit = *limit,
             Call::SetPausing(pauses) => self.after.options[self.queue as usize].pauses_groups = *pauses,
+            Call::Reschedule { delay, .. } => self.reschedule(*delay)?,
+            Call::CancelWithUndo { operation, .. } => self.cancel_with_undo(*operation)?,
+            Call::RedriveFamily { .. } => self.redrive_family()?,
             Call::RunNow(selection) => self.run_now(*selection)?,
             Call::CancelAll { filter, qty, operation } => self.cancel_all(*filter, *qty, *operation)?,
             Call::MoveAll { filter, qty, operation } => self.move_all(*filter, *qty, *operation)?,
@@ -137,7 +141,7 @@ impl<'a> Check<'a> {
         Ok((self.after, self.situations))
     }
 
-    /// Checks a call that has raised VT005, VT007 or VT009.
+    /// Checks a call that has raised VT005, VT007 or VT009, or a rescheduling that has raised 22023.
     pub(super) fn rejection(
         code: &str,
         statement: &Statement,
@@ -150,6 +154,7 @@ impl<'a> Check<'a> {
             let is_justified = match statement.call {
                 Call::RenameQueue(name) => check.may_reject_rename(name),
                 Call::StartRedrive { .. } => check.may_reject_start(),
+                Call::Reschedule { delay, .. } => check.may_expire_within(delay),
                 Call::Signal { .. } => check.may_reject_signal(),
                 _ => check.may_reject_batch(code),
             };
@@ -158,6 +163,7 @@ impl<'a> Check<'a> {
         }
         let is_justified = match &statement.call {
             Call::Send(send) => check.may_reject_send(send),
+            Call::RedriveFamily { .. } => check.may_reject_family(),
             Call::Redrive(Redrive { function: RedriveFunction::One, .. }) => {
                 let key = check.before.messages.get(&check.target()).and_then(|message| message.key);
                 !check.is_alone || check.before.is_key_in_use(check.queue, key, check.now)

@@ -290,11 +290,7 @@ impl<'a> Check<'a> {
                 !has_gone_on || !self.is_alone,
                 "a step of {id} was reopened after the handler had continued"
             );
-            let step = self.step_mut(message, name);
-            (step.state, step.due, step.was_reopened) = (StepState::Done, None, true);
-            if step.value.is_null() {
-                (step.state, step.ended_at) = (StepState::Open, None);
-            }
+            self.step_mut(message, name).reopen();
         } else {
             ensure!(
                 may_have_gone_on || self.may_have_seen(|world| !has_failed(world)),
