@@ -1,6 +1,7 @@
 """The manual's Alembic migration runs the script of `vtq migrate --sql --from`."""
 
 import gzip
+import io
 import re
 import subprocess
 
@@ -45,6 +46,10 @@ def test_alembic_upgrades_the_schema(empty_url, tmp_path, driver, dump, release)
     config = Config()
     config.set_main_option("script_location", str(tmp_path / "db"))
     config.set_main_option("sqlalchemy.url", re.sub(r"^\w+", f"postgresql+{driver}", empty_url).replace("%", "%%"))
+
+    config.output_buffer = io.StringIO()
+    command.upgrade(config, "head", sql=True)
+    assert script.decode().strip() in config.output_buffer.getvalue()
 
     command.upgrade(config, "head")
 

@@ -26,7 +26,7 @@ import {
   toSql,
   UNIQUE_OPTIONS,
 } from './options.js';
-import { cancel, cancelAll, type CancelOptions, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type PayloadFilter, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
+import { cancel, cancelAll, type CancelOptions, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type PayloadFilter, reschedule, type RescheduleOptions, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
@@ -52,7 +52,7 @@ export interface JobOptions<Payload = unknown, Decoded = Payload, Queue extends 
    * Workers run the job in all of them. A call uses the first, unless `inQueue` selects another.
    */
   queue?: Queue;
-  /** A cron expression, or a schedule with more settings. */
+  /** A cron expression, an interval such as `every('90m')`, or a schedule with more settings. */
   schedule?: string | Schedule<Payload>;
   /** The patterns of the topics that the job receives. */
   subscribe?: string | readonly string[];
@@ -105,6 +105,8 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   inQueue(queue: string): Job<Payload, Result, Received>;
   /** Returns a queued, running, completed or dead job of this kind, or `null` if the queue has no record of one. */
   lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
+  /** Changes when a queued job of this kind is due. Returns `false` if it is running, suspended or not queued. */
+  reschedule(connection: Connection, msgId: string, options: RescheduleOptions): Promise<boolean>;
   /** Removes a queued or running job of this kind. Returns whether there was one. */
   cancel(connection: Connection, target: string | { uniqueKey: string }, options?: CancelOptions): Promise<boolean>;
   /** Removes the queued and running jobs of this kind whose payload contains `payload`, such as `{ customer: 7 }`. Returns the count. */
@@ -235,6 +237,10 @@ export class Definition implements Job {
 
   async lookup(connection: Connection, msgId: string): Promise<JobInfo | null> {
     return lookup(connection, this.#scope(), msgId);
+  }
+
+  async reschedule(connection: Connection, msgId: string, options: RescheduleOptions): Promise<boolean> {
+    return reschedule(connection, this.#scope(), msgId, options);
   }
 
   async cancel(connection: Connection, target: string | { uniqueKey: string }, options: CancelOptions = {}): Promise<boolean> {

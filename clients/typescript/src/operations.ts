@@ -3,11 +3,15 @@
 import { inspect } from 'node:util';
 
 import { type Connection, hasMethod, query } from './connection.js';
+import { type Duration, seconds } from './duration.js';
 import { checkId } from './id.js';
 import { parse, stringify } from './json.js';
 import { ANY_STATE } from './kinds.js';
-import { checkOptions } from './options.js';
+import { checkOptions, isoTime } from './options.js';
 import { KIND_HEADER } from './protocol.js';
+
+/** The new time of `job.reschedule`. */
+export type RescheduleOptions = { delay: Duration; visibleAt?: never } | { visibleAt: Date; delay?: never };
 
 /** The options of `job.cancel` and `job.cancelAll`. */
 export interface CancelOptions {
@@ -76,6 +80,9 @@ FROM vtq.find($1::text, $2::text::jsonb || '${ANY_STATE}', 1) AS f`;
 
 const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text::bigint');
 
+const RESCHEDULE = `SELECT vtq.reschedule($1::text, f.msg_id, make_interval(secs => a.delay), a.at) AS outcome
+FROM vtq.find($1::text, $2::text::jsonb, 1) AS f, jsonb_to_record($3::text::jsonb) AS a (delay float8, at timestamptz)`;
+
 // vtq.cancel_all would skip a message that a worker has locked for a moment.
 const cancelSql = (call: string): string => `SELECT ${call}($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f`;
 
@@ -119,6 +126,17 @@ export async function cancel(connection: Connection, scope: Scope, target: unkno
   const statement = cancelSql(keepOf('cancel', options) ? 'vtq.cancel_with_undo' : 'vtq.cancel');
   const rows = await query<{ cancelled: boolean }>(connection, statement, valuesOf(scope, conditionOf(target)));
   return rows.some(({ cancelled }) => cancelled);
+}
+
+export async function reschedule(connection: Connection, scope: Scope, msgId: string, options: RescheduleOptions): Promise<boolean> {
+  const { delay, visibleAt } = checkOptions('reschedule', { ...options }, ['delay', 'visibleAt']);
+  if ((delay === undefined) === (visibleAt === undefined)) {
+    throw new TypeError(`the options of reschedule are ${inspect(options)}: they must have either delay or visibleAt`);
+  }
+  const time = delay === undefined ? { at: isoTime('visibleAt', visibleAt) } : { delay: seconds('delay', delay) };
+  const values = [...valuesOf(scope, `"msg_id":${checkId('msgId', msgId)}`), JSON.stringify(time)];
+  const [row] = await query<{ outcome: string }>(connection, RESCHEDULE, values);
+  return row?.outcome === 'rescheduled';
 }
 
 export async function cancelAll(connection: Connection, scope: Scope, payload: unknown, options: CancelOptions): Promise<number> {

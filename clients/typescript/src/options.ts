@@ -53,17 +53,25 @@ export interface SendOptions<Payload = unknown> {
 }
 
 export interface Schedule<Payload = unknown> {
+  /** A cron expression, or an interval such as `every('90m')`. */
   cron: string;
   /** The default is the job's kind. */
   name?: string;
   /** An IANA time zone. The default is UTC. */
   timezone?: string;
   payload?: Payload;
-  /** Which missed runs are sent late. The default is `skip`. */
+  /** Which missed runs are sent late. The default is `skip` for cron, and `once` for an interval. */
   missed?: 'skip' | 'once' | 'all';
   missedCap?: number;
   grace?: Duration;
   expiresIn?: Duration;
+}
+
+interface Notices {
+  queue: string;
+  every?: Duration;
+  /** Adds the text for a webhook of Slack or Discord. */
+  chat?: boolean;
 }
 
 interface Rate {
@@ -86,7 +94,9 @@ export interface QueueOptions {
   rate?: Rate | null;
   keyRate?: Rate | null;
   onAck?: 'archive' | 'delete';
-  onDead?: string | { queue: string; every?: Duration } | null;
+  onDead?: string | Notices | null;
+  onRedrive?: string | Notices | null;
+  maxUnstarted?: number;
   archiveRetention?: Duration | null;
   attemptsRetention?: Duration | null;
   dlqRetention?: Duration | null;

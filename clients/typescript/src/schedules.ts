@@ -4,6 +4,7 @@ import { inspect } from 'node:util';
 
 import { whenReady } from './binding.js';
 import { type Connection, executorOf, query } from './connection.js';
+import { type Duration, seconds } from './duration.js';
 import { Definition, type Job, type ScheduleFor } from './job.js';
 import { stringify } from './json.js';
 import type { Schedule } from './options.js';
@@ -11,7 +12,8 @@ import { KIND_HEADER } from './protocol.js';
 
 /** A null does not select an argument's default, so this repeats the defaults of the function. */
 const ADD = `SELECT vtq.schedule_add_v2(
-  a.name, a.cron, a.queue, a.payload::jsonb, coalesce(a.timezone, 'UTC'), coalesce(a.missed, 'skip'), coalesce(a.missed_cap, 100),
+  a.name, a.cron, a.queue, a.payload::jsonb, coalesce(a.timezone, 'UTC'),
+  coalesce(a.missed, CASE WHEN a.cron ~* '^ *@every' THEN 'once' ELSE 'skip' END), coalesce(a.missed_cap, 100),
   make_interval(secs => coalesce(a.grace, 60)), coalesce(a.headers, '{}') || jsonb_build_object('${KIND_HEADER}', a.kind),
   make_interval(secs => a.delay), a.priority, a.max_attempts, a.policy, make_interval(secs => a.expires_in),
   a.unique_key, a.group_key, a.exclusive_key
@@ -22,6 +24,11 @@ FROM jsonb_to_record($1::text::jsonb) AS a (
   unique_key text, group_key text, exclusive_key text
 )`;
 const REMOVE = 'SELECT vtq.schedule_remove($1::text) AS changed';
+
+/** Returns the expression for a fixed interval, which takes the place of a cron expression. */
+export function every(interval: Duration): string {
+  return `@every ${seconds('interval', interval)}s`;
+}
 
 /** Adds a schedule for a job, or replaces the one with the same name. Returns whether it is new. */
 export async function scheduleAdd<Payload>(

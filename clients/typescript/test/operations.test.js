@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { App, PermanentError } from 'vtq-postgres';
+import { App, every, PermanentError, scheduleAdd } from 'vtq-postgres';
 import { drain } from 'vtq-postgres/testing';
 
 import { database } from './support.js';
@@ -107,4 +107,25 @@ test('the ResultError of a dead job has the class, code and message of its error
 
   const expected = { state: 'dead', errorClass: 'PermanentError', code: 'E_SIGN', errorMessage: 'negative' };
   await assert.rejects(job.result(pool, msgId, { timeout: 0 }), expected);
+});
+
+test('reschedule changes only a waiting job of its own kind', async () => {
+  const { job, other } = await setUp('later');
+  const id = await job.enqueue(pool, 1);
+  const read = async () => (await rows("SELECT msg_id FROM vtq.read('later')")).length;
+
+  assert.deepEqual([await job.reschedule(pool, id, { delay: '2h' }), await other.reschedule(pool, id, { delay: 0 }), await read()], [true, false, 0]);
+  assert.deepEqual([await job.reschedule(pool, id, { visibleAt: new Date(0) }), await read()], [true, 1]);
+  assert.equal(await job.reschedule(pool, id, { delay: 0 }), false);
+  for (const options of [undefined, {}, { delay: 1, visibleAt: new Date() }]) await assert.rejects(job.reschedule(pool, id, options), TypeError);
+});
+
+test('an interval is declared or added', async () => {
+  const app = new App({ databaseUrl });
+  const job = app.job('sync', { queue: 'intervals', schedule: every('90m') }, () => {});
+
+  await app.migrate();
+  await scheduleAdd(pool, job, { name: 'added', cron: every(5400) });
+
+  assert.equal((await rows("SELECT name FROM vtq.schedule_list() WHERE cron = '@every 5400s' AND missed = 'once'")).length, 2);
 });

@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Sequence
+from datetime import timedelta
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, overload
 
 from . import _options
@@ -84,7 +85,7 @@ class App(Registry):
         *,
         queue: str | Sequence[str] = "default",
         kind: str | None = None,
-        schedule: str | Schedule | None = None,
+        schedule: str | timedelta | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
         save_failure: bool = True,
         **options: Unpack[SendOptions],
@@ -97,7 +98,7 @@ class App(Registry):
         *,
         queue: str | Sequence[str] = "default",
         kind: str | None = None,
-        schedule: str | Schedule | None = None,
+        schedule: str | timedelta | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
         save_failure: bool = True,
         **options: Unpack[SendOptions],
@@ -121,7 +122,7 @@ class App(Registry):
         *,
         queue: str | Sequence[str] = "default",
         kind: str | None = None,
-        schedule: str | Schedule | None = None,
+        schedule: str | timedelta | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
         save_failure: bool = True,
         **options: Unpack[SendOptions],
@@ -134,7 +135,7 @@ class App(Registry):
         *,
         queue: str | Sequence[str] = "default",
         kind: str | None = None,
-        schedule: str | Schedule | None = None,
+        schedule: str | timedelta | Schedule | None = None,
         subscribe: str | Sequence[str] = (),
         save_failure: bool = True,
         **options: Unpack[SendOptions],
@@ -227,7 +228,7 @@ class App(Registry):
         job_class: type[AnyJob],
         queue: str | Sequence[str],
         kind: str | None,
-        schedule: str | Schedule | None,
+        schedule: str | timedelta | Schedule | None,
         subscribe: str | Sequence[str],
         save_failure: bool,
         options: SendOptions,
@@ -245,7 +246,7 @@ class App(Registry):
                 raise TypeError(f"the queue of job {name!r} must be a name, a pattern or a list of them, not {queue!r}")
             if taken := next((one for one in queues if (one, name) in self._jobs), None):
                 raise ValueError(f"queue {taken!r} already has a job of the kind {name!r}: pass another kind")
-            cron = Schedule(schedule) if isinstance(schedule, str) else schedule
+            cron = Schedule(schedule) if isinstance(schedule, str | timedelta) else schedule
             topics = [subscribe] if isinstance(subscribe, str) else list(subscribe)
             job = self._jobs[queues[0], name] = job_class(self, function, queues[0], name, cron, topics, options)
             job._queues = queues

@@ -3,6 +3,7 @@
 import copy
 import functools
 from collections.abc import Callable, Coroutine, Iterable, Sequence
+from datetime import datetime, timedelta
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
 from . import _drivers, _operate, _options, _patterns, _progress, _schedules, _send, _tracing, _waiting
@@ -190,6 +191,23 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         statement = _operate.cancel_statement(keep)
         return await _drivers.awrite(conn, statement, self._requests().cancel(msg_id, unique_key)) == "true"
 
+    def reschedule(
+        self, conn: Connection, msg_id: int, /, *, delay: Duration | None = None, visible_at: datetime | None = None
+    ) -> bool:
+        """Makes a queued job of this kind due after `delay`, or at `visible_at`. It keeps its ID, attempts and keys.
+
+        Returns `False` if the job is running, suspended or not queued.
+        """
+        request = self._requests().reschedule(msg_id, delay, visible_at)
+        return _drivers.write(conn, _operate.RESCHEDULE, request) == "true"
+
+    async def areschedule(
+        self, conn: Connection, msg_id: int, /, *, delay: Duration | None = None, visible_at: datetime | None = None
+    ) -> bool:
+        """Like `reschedule`, for an asynchronous connection."""
+        request = self._requests().reschedule(msg_id, delay, visible_at)
+        return await _drivers.awrite(conn, _operate.RESCHEDULE, request) == "true"
+
     def cancel_all(self, conn: Connection, payload: object, /, *, keep: bool = False) -> int:
         """Removes the queued and running jobs of this kind whose payload contains `payload`. Returns the count.
 
@@ -266,11 +284,11 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         """Like `purge_dead_letters`, for an asynchronous connection."""
         return int(await _drivers.awrite(conn, _operate.PURGE, self._requests().many(msg_ids)))
 
-    def schedule_add(self, conn: Connection, schedule: str | Schedule, /) -> bool:
+    def schedule_add(self, conn: Connection, schedule: str | timedelta | Schedule, /) -> bool:
         """Adds a schedule for the job, or replaces the one with the same name. Returns whether it is new."""
         return _drivers.write(conn, _schedules.ADD, self._schedule_record(schedule)) == "true"
 
-    async def aschedule_add(self, conn: Connection, schedule: str | Schedule, /) -> bool:
+    async def aschedule_add(self, conn: Connection, schedule: str | timedelta | Schedule, /) -> bool:
         """Like `schedule_add`, for an asynchronous connection."""
         return await _drivers.awrite(conn, _schedules.ADD, self._schedule_record(schedule)) == "true"
 
@@ -282,10 +300,10 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         """Like `schedule_remove`, for an asynchronous connection."""
         return await _drivers.awrite(conn, _schedules.REMOVE, self._schedule_name(name)) == "true"
 
-    def _schedule_record(self, schedule: str | Schedule) -> str:
-        if not isinstance(schedule, str | Schedule):
+    def _schedule_record(self, schedule: str | timedelta | Schedule) -> str:
+        if not isinstance(schedule, str | timedelta | Schedule):
             raise TypeError(f"schedule must be a cron expression or a vtq.Schedule, not {schedule!r}")
-        entry = self._manifest_schedule(Schedule(schedule) if isinstance(schedule, str) else schedule)
+        entry = self._manifest_schedule(Schedule(schedule) if isinstance(schedule, str | timedelta) else schedule)
         return _schedules.to_record(entry)
 
     def _schedule_name(self, name: str | None) -> str:
@@ -391,7 +409,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             **_options.to_manifest(self._sql_options),
             "headers": payload.headers(self._sql_options.get("headers", {})),
             "name": schedule.name or self.kind,
-            "cron": schedule.cron,
+            "cron": _schedules.expression(schedule.cron),
             "queue": self._queue_name(),
             "kind": self.kind,
             "payload": payload.text,

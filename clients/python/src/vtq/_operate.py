@@ -1,4 +1,4 @@
-"""Looks up and cancels the messages of one job, and lists, retries and purges its dead letters."""
+"""Looks up, reschedules and cancels the messages of one job, and lists, retries and purges its dead letters."""
 
 import json
 from collections.abc import Iterable
@@ -27,6 +27,14 @@ SELECT coalesce(
     'null'
 )::text
 FROM {_ARGUMENTS}
+"""
+
+RESCHEDULE = """
+SELECT coalesce(
+    bool_or(vtq.reschedule(a.queue, f.msg_id, make_interval(secs => a.delay), a.visible_at) = 'rescheduled'), false
+)::text
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filter jsonb, delay float8, visible_at timestamptz),
+    vtq.find(a.queue, a.filter, 1) AS f
 """
 
 # Unlike vtq.cancel_all, vtq.cancel waits for a message that another transaction has locked.
@@ -142,6 +150,14 @@ class Requests:
         if msg_id is not None:
             return self.one(msg_id)
         return self._record({"unique_key": _options.typed("unique_key", unique_key, str)})
+
+    def reschedule(self, msg_id: int, delay: _options.Duration | None, visible_at: datetime | None) -> str:
+        if (delay is None) == (visible_at is None):
+            raise TypeError(f"reschedule needs either delay or visible_at, not {delay!r} and {visible_at!r}")
+        conditions: dict[str, object] = {"msg_id": _id("msg_id", msg_id)}
+        if delay is None:
+            return self._record(conditions, visible_at=_options.timestamp("visible_at", visible_at))
+        return self._record(conditions, delay=_options.seconds("delay", delay))
 
     def cancel_all(self, payload: object, keep: bool) -> str:
         text = encode_by_value(payload, "cancel_all").text

@@ -1,7 +1,8 @@
-"""Cron schedules for jobs."""
+"""Cron and interval schedules for jobs."""
 
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
+from datetime import timedelta
 from typing import Any, Literal
 
 from . import _options
@@ -12,7 +13,8 @@ from ._send import to_json
 # SQL cannot select the default of an argument by a null, so this repeats the defaults of vtq.schedule_add_v2.
 ADD = """
 SELECT vtq.schedule_add_v2(
-    a.name, a.cron, a.queue, a.payload::jsonb, a.timezone, coalesce(a.missed, 'skip'), coalesce(a.missed_cap, 100),
+    a.name, a.cron, a.queue, a.payload::jsonb, a.timezone,
+    coalesce(a.missed, CASE WHEN a.cron ~* '^ *@every' THEN 'once' ELSE 'skip' END), coalesce(a.missed_cap, 100),
     make_interval(secs => coalesce(a.grace, 60)), a.headers, make_interval(secs => a.delay), a.priority, a.max_attempts,
     a.policy, make_interval(secs => a.expires_in), a.unique_key, a.group_key, a.exclusive_key
 )::text
@@ -27,9 +29,12 @@ REMOVE = "SELECT vtq.schedule_remove($1::text)::text"
 
 @dataclass(frozen=True)
 class Schedule:
-    """A cron schedule for a job. `arguments` are the handler's arguments, and `name` defaults to the job's kind."""
+    """A schedule for a job: a cron expression, or an interval as a `timedelta` or as text such as "@every 90m".
 
-    cron: str
+    `arguments` are the handler's arguments, and `name` defaults to the job's kind.
+    """
+
+    cron: str | timedelta
     _: KW_ONLY
     timezone: str = "UTC"
     arguments: Mapping[str, Any] = field(default_factory=dict)
@@ -38,6 +43,11 @@ class Schedule:
     missed_cap: int | None = None
     grace: Duration | None = None
     expires_in: Duration | None = None
+
+
+def expression(cron: str | timedelta) -> str:
+    """Returns the text that the engine and the database validate."""
+    return f"@every {cron.total_seconds()}s" if isinstance(cron, timedelta) else cron
 
 
 def to_record(entry: Mapping[str, Any]) -> str:

@@ -22,6 +22,12 @@ class RecurringTest < Scenario
     assert_equal ["a", "7 Time #{queue}/1", "a", "7 Time #{queue}/2"], notes
   end
 
+  def test_an_interval_is_not_converted_to_cron
+    declare(%(sync: {command: "1", queue: #{queue}, schedule: "@every 90m"}))
+
+    assert_equal [["@every 5400s"], ["once"]], [schedules("cron"), schedules("missed")]
+  end
+
   def test_a_command_comes_from_the_file_and_never_from_a_payload
     create_queue(max_attempts: 1)
     declare(%(note: {command: "Note.create!(text: defined?(Delivery).inspect)", queue: #{queue}, schedule: "@yearly"}))

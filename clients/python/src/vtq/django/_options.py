@@ -7,6 +7,7 @@ of `@task`, and so does Django 6.0.
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any, Literal, TypedDict, TypeVar, Unpack, cast
 
 from .. import Backoff, Schedule, SendOptions
@@ -35,13 +36,13 @@ class TaskOptions(TypedDict, total=False):
     max_wait: Duration
     group_key: Key
     exclusive_key: Key
-    schedule: str | Schedule
+    schedule: str | timedelta | Schedule
 
 
 def options(**given: Unpack[TaskOptions]) -> Callable[[Function], Function]:
     """Returns a decorator that gives a task retry options, a timeout, keys or a schedule. Put it below `@task`."""
     reject_unknown(given, TaskOptions)
-    if not isinstance(given.get("schedule"), str | Schedule | None):
+    if not isinstance(given.get("schedule"), str | timedelta | Schedule | None):
         raise TypeError(f"schedule must be a cron expression or a vtq.Schedule, not {given['schedule']!r}")
     # Tests with another backend never convert the values, so a wrong type would first fail in production.
     to_sql({name: value for name, value in given.items() if name not in ("schedule", *_key_functions(given))})
@@ -72,7 +73,7 @@ def for_definition(task: Any) -> dict[str, Any]:
     given = getattr(task.func, "_vtq_options", {})
     if (schedule := given.get("schedule")) is None:
         return {name: value for name, value in given.items() if not callable(value)}
-    schedule = Schedule(schedule) if isinstance(schedule, str) else schedule
+    schedule = Schedule(schedule) if isinstance(schedule, str | timedelta) else schedule
     kwargs = dict(schedule.arguments)
     # Every run would fail if the arguments did not match.
     named_arguments(task, [], kwargs)

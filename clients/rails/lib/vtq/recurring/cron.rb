@@ -6,6 +6,8 @@ module Vtq
     class Cron
       # Fugit's modulo, conjunction and random values.
       EXTENSIONS = /[%&~]/
+      # An interval of vtq, which Fugit does not know. The database validates it.
+      EVERY = /\A\s*@every/i
       INTERVAL = /\bevery\s+(\d+)\s*(mon|s|m|h|d)/i
       # The number of units after which a cron field starts again. Months differ in length, so no number of days fits.
       CYCLES = { "s" => 60, "m" => 60, "h" => 24, "d" => 1, "mon" => 12 }.freeze
@@ -18,17 +20,21 @@ module Vtq
       def initialize(text)
         @text = text.to_s
         reject("vtq does not support #{@text[EXTENSIONS]} in a schedule") if EXTENSIONS.match?(@text)
-        @parsed = parse
-        @expression = translate
+        @parsed = parse unless EVERY.match?(@text)
+        @expression = @parsed ? translate : @text
       end
 
       # @return [String] an IANA name
       def timezone
+        return "UTC" unless @parsed
+
         (@parsed.timezone || Time.find_zone!(Rails.configuration.time_zone).tzinfo).name
       end
 
       # @return [String, nil]
       def warning
+        return unless @parsed
+
         count, unit = INTERVAL.match(@text)&.captures
         return if count.to_i.zero? || (CYCLES.fetch(unit.downcase) % count.to_i).zero?
 
