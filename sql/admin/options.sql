@@ -390,11 +390,12 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     receiver CONSTANT vtq._queue := vtq._setting(to_queue);
+    its_option CONSTANT text := (SELECT min(n.option) FROM vtq._notice_queues(receiver.options) AS n);
     from_queue CONSTANT text := vtq._notice_sender(queue);
 BEGIN
-    IF to_queue = queue OR from_queue IS NOT NULL OR EXISTS (SELECT FROM vtq._notice_queues(receiver.options)) THEN
-        RAISE EXCEPTION 'option % of queue "%" cannot be "%": a queue that receives notices must not have on_dead itself, or on_redrive%',
-            option, queue, to_queue,
+    IF to_queue = queue OR from_queue IS NOT NULL OR its_option IS NOT NULL THEN
+        RAISE EXCEPTION 'option % of queue "%" cannot be "%": a queue that receives notices must not have % itself%',
+            option, queue, to_queue, coalesce(its_option, option),
             CASE WHEN from_queue IS NULL THEN '' ELSE format(', and queue "%s" sends notices to "%s"', from_queue, queue) END USING ERRCODE = '22023';
     END IF;
 END;

@@ -111,7 +111,7 @@ test('the ResultError of a dead job has the class, code and message of its error
 
 test('reschedule changes only a waiting job of its own kind', async () => {
   const { job, other } = await setUp('later');
-  const id = await job.enqueue(pool, 1);
+  const { msgId: id } = await job.enqueue(pool, 1);
   const read = async () => (await rows("SELECT msg_id FROM vtq.read('later')")).length;
 
   assert.deepEqual([await job.reschedule(pool, id, { delay: '2h' }), await other.reschedule(pool, id, { delay: 0 }), await read()], [true, false, 0]);

@@ -134,7 +134,7 @@ async fn retried_dead_letter_sends_a_notice_with_its_new_id() {
     let s = with_notices("null").await;
     s.run(
         r#"SELECT vtq.set_queue('q', '{"on_redrive": "alerts"}'), vtq.create_queue('other');
-        SELECT vtq.rename_queue('alerts', 'news'), vtq.send_batch('q', '{1,2}');
+        SELECT vtq.rename_queue('alerts', 'news'); SELECT vtq.send_batch('q', '{1,2}');
         SELECT vtq.fail('q', msg_id, read_ct, 'no') FROM vtq.read('q', qty => 2)"#,
     )
     .await;

@@ -22,7 +22,7 @@ async fn only_a_waiting_message_is_rescheduled_and_it_keeps_its_attempts_and_key
 
     assert!(s.read(9).await.is_empty());
     assert_eq!(s.value::<i64>("SELECT vtq.send('q', '1', unique_key => '1')").await, 1);
-    queue.reschedule(1, chrono::DateTime::UNIX_EPOCH).await.unwrap();
+    queue.reschedule(1, vtq::schedule::DueTime::At(std::time::UNIX_EPOCH.into())).await.unwrap();
     assert_eq!(s.values::<i32>("SELECT attempt FROM vtq.read('q', qty => 9)").await, [2]);
 }
 

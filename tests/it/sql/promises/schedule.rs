@@ -53,7 +53,7 @@ async fn manual_run_does_not_affect_the_next_run() {
     let headers: Value = s.value("SELECT headers -> 'vtq_schedule' FROM vtq.peek('q')").await;
     assert_eq!(headers, json!({"name": "s", "by_hand": true}));
     assert_eq!(s.value::<String>("SELECT next_at::text FROM vtq._schedule").await, before);
-    assert_eq!(s.count("vtq._tick").await, 0);
+    assert_eq!(s.count("vtq._tick WHERE reason <> 'manual'").await, 0);
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ async fn database_and_library_accept_the_same_intervals() {
 
         let stored: String = s.value("SELECT cron || ' ' || missed FROM vtq.schedule_list()").await;
         assert_eq!(stored, "@every 5400s once");
-        let next = Cron::new(cron, "UTC").unwrap().next_after(chrono::DateTime::UNIX_EPOCH);
+        let next = Cron::new(cron, "UTC").unwrap().next_after(std::time::UNIX_EPOCH.into());
         assert_eq!(next.unwrap().timestamp(), 5400);
     }
     let lengths = ["", "0s", "-5m", "1500ms", "366d", "1M", "soon"].map(|length| (length, "UTC"));

@@ -13,6 +13,7 @@ pub(super) fn of(remedy: &str) -> Option<String> {
         ("create_queue", [queue]) => format!("vtq queue create {}", word(queue)),
         ("drop_queue", [queue]) => format!("vtq queue drop {} --yes", word(queue)),
         ("resume", [queue]) => format!("vtq resume {}", word(queue)),
+        ("schedule_run", [name]) if !name.starts_with('-') => format!("vtq schedule run {}", word(name)),
         ("maintain", [queue]) => format!("vtq maintain {}", word(queue)),
         ("grant", [queue, role, purpose]) => {
             format!("vtq grant {} --to {} --queue {}", word(role), word(purpose), word(queue))
