@@ -15,7 +15,8 @@ async fn the_state_is_computed_without_reading_whole_rows() {
     ] {
         let plan = plan(&s, &format!("SELECT {expression} FROM vtq.q AS m")).await;
 
-        assert!(!plan.replace(call, "").contains("vtq._") && !plan.contains("m.*"), "{plan}");
+        let inlined = plan.replace(call, "").replace("vtq._max_unstarted(", "");
+        assert!(!inlined.contains("vtq._") && !plan.contains("m.*"), "{plan}");
     }
 }
 

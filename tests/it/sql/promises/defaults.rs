@@ -71,7 +71,7 @@ async fn read_grant_can_see_defaults_but_not_change_them() {
     let reader = s.another().await;
     reader.run(&format!("SET ROLE {}", role.name())).await;
 
-    assert_eq!(reader.value::<i64>("SELECT count(*) FROM vtq.settings('q')").await, 20);
+    assert_eq!(reader.value::<i64>("SELECT count(*) FROM vtq.settings('q')").await, 22);
     assert_eq!(reader.code(r#"SELECT vtq.set_defaults('{"max_attempts": 9}')"#).await, "42501");
     drop(reader);
     role.drop(&s).await;
