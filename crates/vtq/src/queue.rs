@@ -5,6 +5,7 @@ pub mod on;
 pub(crate) mod options;
 pub(crate) mod outlook;
 pub(crate) mod read;
+pub(crate) mod reschedule;
 pub(crate) mod result;
 pub(crate) mod send;
 pub(crate) mod settle;
