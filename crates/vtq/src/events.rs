@@ -207,6 +207,8 @@ catalog! {
         SCHEDULE_OVERLAP: "schedule_overlap", Warn, [schedule, tick, msg_id, id],
             { "schedule" [" {schedule}:"] " skipped " ["the run at {tick}" or "a run"] ", because "
               ["message {msg_id}" or "a message"] " has its unique key" };
+        SCHEDULE_MISSED: "schedule_missed", Warn, [schedule, tick, missed],
+            { "schedule" [" {schedule}:"] " missed " ["{missed} of its runs, beginning at {tick}" or "a run"] };
         SCHEDULE_TROUBLE: "schedule_trouble", Error, [schedule, error],
             { "schedule" [" {schedule}"] " failed" [": {error}"] };
         SCHEDULE_BACK: "schedule_back", Info, [schedule], { "schedule" [" {schedule}"] " has recovered" };

@@ -253,6 +253,15 @@ pub enum WorkerEvent {
         /// The message that has the key.
         id: MessageId,
     },
+    /// A schedule skipped runs that were not sent in time. Runs during a pause are not reported.
+    ScheduleMissed {
+        /// The schedule.
+        name: String,
+        /// The time of the first of these runs.
+        tick_at: DateTime<Utc>,
+        /// Their number.
+        missed: u64,
+    },
     /// A schedule failed to send its message. Emitted again only when the error changes.
     ScheduleTrouble {
         /// The schedule.

@@ -308,6 +308,15 @@ pub(super) fn write(event: &WorkerEvent) {
                 id
             );
         }
+        E::ScheduleMissed { name, tick_at, missed } => {
+            log_event!(
+                TARGET,
+                SCHEDULE_MISSED,
+                schedule = clean(name),
+                tick = display(tick_at),
+                missed = missed
+            );
+        }
         E::ScheduleTrouble { name, error } => {
             log_event!(TARGET, SCHEDULE_TROUBLE, schedule = clean(name), error = clean(error));
         }

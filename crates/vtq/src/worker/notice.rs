@@ -1,5 +1,5 @@
-//! Turns the server's notices into events: the dead letters that a sweep has found, and the scheduled runs that a unique key
-//! has skipped. The results of those calls list neither. The section "Errors" of sql/README.md defines the fields.
+//! Turns the server's notices into events: the dead letters that a sweep has found, and the scheduled runs that were
+//! skipped. The results of those calls list neither. The section "Errors" of sql/README.md defines the fields.
 
 use tokio_postgres::error::DbError;
 
@@ -25,6 +25,11 @@ pub(super) fn emit(notice: &DbError, events: &Events) {
                 events.emit(event);
             }
         }
+        (Some("vtq"), Some("schedule_missed")) => {
+            if let Some(event) = notice.detail().and_then(missed) {
+                events.emit(event);
+            }
+        }
         _ => {}
     }
 }
@@ -37,6 +42,17 @@ fn overlap(detail: &str) -> Option<WorkerEvent> {
         name: name.to_owned(),
         tick_at: tick_at.parse().ok()?,
         id: id.parse().ok()?,
+    })
+}
+
+/// Reads a DETAIL of the same form, whose number counts the runs.
+fn missed(detail: &str) -> Option<WorkerEvent> {
+    let (tick_at, rest) = detail.split_once(' ')?;
+    let (count, name) = rest.split_once(' ')?;
+    Some(WorkerEvent::ScheduleMissed {
+        name: name.to_owned(),
+        tick_at: tick_at.parse().ok()?,
+        missed: count.parse().ok()?,
     })
 }
 

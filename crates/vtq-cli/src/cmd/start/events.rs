@@ -106,6 +106,10 @@ pub(super) fn line(
             .with("schedule", name.as_str())
             .with("tick", timestamp(*tick_at))
             .with("msg_id", *id),
+        WorkerEvent::ScheduleMissed { name, tick_at, missed } => Line::of(events::SCHEDULE_MISSED)
+            .with("schedule", name.as_str())
+            .with("tick", timestamp(*tick_at))
+            .with("missed", *missed),
         WorkerEvent::ScheduleFired { name, tick_at, id } => Line::of(events::SCHEDULE_FIRED)
             .with("schedule", name.as_str())
             .with("tick", timestamp(*tick_at))
