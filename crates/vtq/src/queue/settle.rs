@@ -259,6 +259,8 @@ pub(crate) enum Settlement<'a> {
         reason: Option<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<&'a Record>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        lacks_handler: bool,
         #[serde(skip_serializing_if = "<[_]>::is_empty")]
         reopen: &'a [String],
     },
@@ -294,7 +296,24 @@ impl<'a> Settlement<'a> {
         reopen: &'a [String],
     ) -> Self {
         let error = caught.map(|failure| &failure.0.error);
-        Self::Defer { wait: delay.as_secs_f64(), reason: reason.map(clean), error, reopen }
+        Self::Defer {
+            wait: delay.as_secs_f64(),
+            reason: reason.map(clean),
+            error,
+            reopen,
+            lacks_handler: false,
+        }
+    }
+
+    /// Defers a message for whose kind the worker has no handler.
+    pub(crate) fn unhandled(delay: Duration, reason: Option<&str>) -> Self {
+        Self::Defer {
+            wait: delay.as_secs_f64(),
+            reason: reason.map(clean),
+            error: None,
+            reopen: &[],
+            lacks_handler: true,
+        }
     }
 }
 

@@ -217,6 +217,9 @@ impl<'a> Sorted<'a> {
                     sorted.culprits.push((ended, Settlement::of_failure(failure)))
                 }
                 Outcome::Failed(failure) => sorted.failed.push((ended, Settlement::of_failure(failure))),
+                Outcome::Deferred { delay, reason } if ended.lacks_handler => {
+                    sorted.failed.push((ended, Settlement::unhandled(*delay, reason.as_deref())))
+                }
                 Outcome::Deferred { delay, reason } => {
                     let caught = ended.caught.as_ref();
                     let deferral = || Settlement::defer(*delay, reason.as_deref(), caught, &ended.reopen);

@@ -61,6 +61,7 @@ pub(crate) struct Ended {
     pub(crate) reopen: Box<[String]>,
     /// The error to record with a deferral.
     pub(crate) caught: Option<Failure>,
+    pub(crate) lacks_handler: bool,
 }
 
 impl Ended {
@@ -82,6 +83,7 @@ impl Ended {
             suspension,
             reopen,
             caught: None,
+            lacks_handler: attempt.output().lacks_handler,
         }
     }
 }
