@@ -41,6 +41,8 @@ const BUTTONS: &[(&str, &str, &str, &str)] = &[
     ("/q/orders/16", "/undo?act=", "/q/orders/undo?act=ACT", ""),
     ("/q/orders/dead", "value=\"try\"", "/q/orders/dead", "act=try&cause=CAUSE"),
     ("/q/orders", "/orders/pause\"", "/q/orders/pause", ""),
+    ("/schedules", "value=\"run\"", "/schedules", "do=run&schedule=plain"),
+    ("/schedules", "value=\"pause\"", "/schedules", "do=pause&schedule=plain"),
 ];
 
 async fn see(site: &Site, path: &str) -> String {

@@ -7,6 +7,7 @@ use vtq::MessageId;
 use vtq::schedule::{ScheduleInfo, ScheduleOutcome, ScheduleState};
 
 use super::{Tab, View, Visitor};
+use crate::privileges::Action;
 use crate::search::criteria::Params;
 use crate::words::{capitalize, duration, number};
 
@@ -64,7 +65,7 @@ pub(crate) fn view(
                                         ". Overlapping runs skipped: " (number(schedule.overlap_total)) ", most recently " (clock.when(at))
                                     }
                                 }
-                                @if visitor.rights.may_act { td.buttons { (buttons(schedule)) } }
+                                @if visitor.rights.may_act { td.buttons { (buttons(schedule, visitor)) } }
                             }
                         }
                     }
@@ -75,7 +76,12 @@ pub(crate) fn view(
     View { tab: Tab::Schedules, ..View::new(title, body, "vtq schedule list") }
 }
 
-fn buttons(schedule: &ScheduleInfo) -> Markup {
+fn buttons(schedule: &ScheduleInfo, visitor: &Visitor) -> Markup {
+    if !visitor.may(Action::Plan, &schedule.queue) {
+        return Markup::default();
+    }
+    let keys = [&schedule.unique_key, &schedule.group_key, &schedule.exclusive_key];
+    let send = if keys.iter().any(|key| key.is_some()) { Action::SendWithKey } else { Action::Send };
     let button = |action: &str, text: &str| {
         html! { button.btn.quiet name="do" value=(action) aria-label=(format!("{text}: {}", schedule.name)) { (text) } }
     };
@@ -83,7 +89,7 @@ fn buttons(schedule: &ScheduleInfo) -> Markup {
         form method="post" action="/schedules" {
             input type="hidden" name="schedule" value=(schedule.name);
             @if schedule.state == ScheduleState::Paused { (button("resume", "Resume")) } @else { (button("pause", "Pause")) }
-            (button("run", "Run now"))
+            @if visitor.may(send, &schedule.queue) { (button("run", "Run now")) }
         }
     }
 }
