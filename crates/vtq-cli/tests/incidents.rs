@@ -240,7 +240,7 @@ async fn doctor_names_each_incident_and_an_alert_fires() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_database_raises_an_alert_within_two_minutes_and_no_view_shows_it_as_healthy() {
-    let cluster = own_cluster(|builder| builder);
+    let cluster = own_cluster(|builder| builder.durable());
     install(&cluster.url()).await;
     let stage =
         Stage { world: World::new().await, url: cluster.url(), client: connect(&cluster.url()).await };
