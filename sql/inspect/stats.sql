@@ -417,14 +417,21 @@ $$;
 
 -- vtq._sum_counts: adds two histograms, bucket by bucket. They may differ in size.
 --   a, b     the counts; null is treated as empty
+-- A SQL function would be planned again for each report.
 CREATE OR REPLACE FUNCTION vtq._sum_counts(a bigint[], b bigint[])
 RETURNS bigint[]
-LANGUAGE sql
+LANGUAGE plpgsql
 IMMUTABLE
 SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT coalesce(array_agg(coalesce(n.a, 0) + coalesce(n.b, 0) ORDER BY n.position), '{}')
-    FROM unnest($1, $2) WITH ORDINALITY AS n (a, b, position)
+DECLARE
+    sums bigint[] := '{}';
+BEGIN
+    FOR i IN 1..greatest(cardinality(a), cardinality(b), 0) LOOP
+        sums[i] := coalesce(a[i], 0) + coalesce(b[i], 0);
+    END LOOP;
+    RETURN sums;
+END;
 $$;
 
 -- vtq._percentiles: the 50th, 95th and 99th percentile of a histogram of durations.
