@@ -44,6 +44,7 @@ mod seat;
 mod sharing;
 mod socket;
 mod steps;
+mod unsent;
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};

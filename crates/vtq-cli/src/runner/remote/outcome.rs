@@ -47,6 +47,12 @@ pub(super) struct Origin {
     pub(super) link: Option<Arc<Link>>,
 }
 
+impl AsRef<str> for Attempt {
+    fn as_ref(&self) -> &str {
+        self.payload.get()
+    }
+}
+
 impl Attempt {
     pub(super) fn new(message: Message, kind: String, context: &Context) -> Self {
         let Message { lease: Lease { id, read_ct }, attempt, enqueued_at, headers, body, .. } = message;
@@ -145,13 +151,13 @@ impl Remote {
         };
         let message = format!("the job was dead-lettered with the reason {}", block.reason);
         let error = Error { class: block.reason, message };
-        self.0.reports.run(self.report(&attempt, "dead", Some(&error), None)).await;
+        self.0.reports.run(self.report(&Arc::new(attempt), "dead", Some(&error), None)).await;
     }
 
     /// Sends an `outcome` frame, and waits for the hooks. They run at most once, because they may have crashed the process.
     async fn report(
         &self,
-        attempt: &Attempt,
+        attempt: &Arc<Attempt>,
         outcome: &'static str,
         error: Option<&Error>,
         origin: Option<Origin>,
@@ -168,7 +174,7 @@ impl Remote {
                 let job_id =
                     origin.as_ref().filter(|origin| origin.process == process.id).map(|origin| origin.job_id);
                 let frame = Outbound::Outcome(Recorded { job: attempt.frame(id), job_id, outcome, error });
-                process.writer.send_with(&frame, Some(attempt.payload.get()));
+                process.writer.send_with(&frame, Some(attempt.clone()));
                 job_id.into_iter().for_each(|job_id| process.set_reported(job_id));
                 sent
             });
@@ -180,7 +186,7 @@ impl Remote {
             }
         }
         if error.is_some() {
-            let Attempt { queue, msg_id, .. } = attempt;
+            let Attempt { queue, msg_id, .. } = &**attempt;
             let text = format!("{queue}/{msg_id}: the hooks for its outcome ({outcome}) did not finish");
             self.0.log.emit(Line::new(events::HOOKS_UNFINISHED, text).queue(queue).with("msg_id", *msg_id));
         }

@@ -15,6 +15,7 @@ use super::outcome::{Attempt, Origin};
 use super::process::{Call, Company, Crash, End, Link, Process, Reply, Role, Work};
 use super::request::Request;
 use super::sharing::Sharing;
+use super::unsent::Payload;
 use super::{Remote, Sent, Target, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;
@@ -176,7 +177,7 @@ impl Pool {
             let (mut job, payload) = (attempt.frame(id), Some(attempt.payload.get()));
             (job.limit, job.payload) = (limit, payload.filter(|_| is_inline));
             job.revocable = is_revocable;
-            process.writer.send_with(&Outbound::Job(job), payload.filter(|_| !is_inline));
+            process.writer.send_with(&Outbound::Job(job), (!is_inline).then(|| attempt.clone() as Payload));
             process.job_ct += 1;
             if Some(process.job_ct) == self.max_jobs {
                 let why = format!("it has been sent {} jobs", process.job_ct);

@@ -2,23 +2,25 @@
 //!
 //! Safe Rust cannot take ownership of an inherited descriptor, so this module makes its calls on the descriptor's number.
 
-use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::io::{self, IoSlice};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nix::errno::Errno;
-use nix::sys::socket::{MsgFlags, Shutdown, recv, send, shutdown};
+use nix::sys::socket::{MsgFlags, Shutdown, recv, shutdown};
 use serde::Serialize;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle, yield_now};
 
+use super::unsent::{Payload, Unsent};
+
 /// The size of one read, in bytes.
 const READ_SIZE: usize = 64 * 1024;
-/// The writer keeps buffers up to this size, because growing a new one copies its frames several times.
-const KEPT_SIZE: usize = 1024 * 1024;
+/// The most slices in one write. Linux and macOS allow 1,024.
+const MAX_SLICES: usize = 128;
 
 type Socket = Arc<AsyncFd<Descriptor>>;
 
@@ -30,13 +32,11 @@ pub(super) enum Descriptor {
     Owned(UnixStream),
 }
 
-impl Descriptor {
-    /// macOS ignores `MSG_DONTWAIT` in `send`, so a process that does not read would block the worker.
-    fn set_nonblocking(&self) -> io::Result<()> {
-        #[allow(unsafe_code, reason = "no safe function takes the number of a descriptor")]
+impl AsFd for Descriptor {
+    #[allow(unsafe_code, reason = "no safe function takes the number of a descriptor")]
+    fn as_fd(&self) -> BorrowedFd<'_> {
         // SAFETY: The descriptor stays open for as long as `self` exists.
-        let fd = unsafe { BorrowedFd::borrow_raw(self.as_raw_fd()) };
-        Ok(rustix::io::ioctl_fionbio(fd, true)?)
+        unsafe { BorrowedFd::borrow_raw(self.as_raw_fd()) }
     }
 }
 
@@ -65,13 +65,14 @@ pub(super) struct Writer(Arc<Pending>);
 #[derive(Debug, Default)]
 struct Pending {
     /// The unwritten frames, and whether the stream ends after them.
-    bytes: Mutex<(Vec<u8>, bool)>,
+    bytes: Mutex<(Unsent, bool)>,
     changed: Notify,
 }
 
 /// Also returns the task that writes. It ends after [`Writer::close`], or when the other side has closed the socket.
 pub(super) fn open(fd: Descriptor) -> io::Result<(Reader, Writer, JoinHandle<()>)> {
-    fd.set_nonblocking()?;
+    // A process that does not read must not block the worker.
+    rustix::io::ioctl_fionbio(&fd, true)?;
     #[allow(deprecated, reason = "it is unsound only for a descriptor that is closed while it is registered")]
     let socket = Arc::new(AsyncFd::new(fd)?);
     let writer = Writer(Arc::default());
@@ -136,8 +137,8 @@ impl Writer {
         self.send_with(frame, None);
     }
 
-    /// Queues a frame that is followed by a tab and a payload. PostgreSQL prints `jsonb` without tabs and line breaks.
-    pub(super) fn send_with(&self, frame: &impl Serialize, payload: Option<&str>) {
+    /// Queues a frame that is followed by a tab and a payload.
+    pub(super) fn send_with(&self, frame: &impl Serialize, payload: Option<Payload>) {
         let (bytes, is_closed) = &mut *self.0.lock();
         if *is_closed {
             return;
@@ -145,12 +146,7 @@ impl Writer {
         if bytes.is_empty() {
             self.0.changed.notify_one();
         }
-        serde_json::to_writer(&mut *bytes, frame).expect("a frame is always serializable");
-        if let Some(payload) = payload {
-            bytes.push(b'\t');
-            bytes.extend_from_slice(payload.as_bytes());
-        }
-        bytes.push(b'\n');
+        bytes.push(frame, payload);
     }
 
     /// Ends the stream after the queued frames.
@@ -161,13 +157,13 @@ impl Writer {
 }
 
 impl Pending {
-    fn lock(&self) -> MutexGuard<'_, (Vec<u8>, bool)> {
+    fn lock(&self) -> MutexGuard<'_, (Unsent, bool)> {
         self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 async fn write_frames(socket: Socket, pending: Arc<Pending>) {
-    let mut bytes = Vec::new();
+    let mut bytes = Unsent::default();
     loop {
         pending.changed.notified().await;
         // Let the other slots queue their frames, so that one system call sends them all.
@@ -177,21 +173,20 @@ async fn write_frames(socket: Socket, pending: Arc<Pending>) {
             std::mem::swap(queued, &mut bytes);
             *is_closed
         };
-        if write_all(&socket, &bytes).await.is_err() || is_last {
+        if write_all(&socket, &mut bytes.slices()).await.is_err() || is_last {
             pending.lock().1 = true;
             let _ = shutdown(socket.as_raw_fd(), Shutdown::Write);
             return;
         }
         bytes.clear();
-        bytes.shrink_to(KEPT_SIZE);
     }
 }
 
-async fn write_all(socket: &Socket, mut bytes: &[u8]) -> io::Result<()> {
-    while !bytes.is_empty() {
-        let write = |fd: RawFd| Ok(send(fd, bytes, MsgFlags::MSG_DONTWAIT)?);
-        let count = socket.async_io(Interest::WRITABLE, |fd| write(fd.as_raw_fd())).await?;
-        bytes = &bytes[count..];
+async fn write_all(socket: &Socket, mut slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+    while !slices.is_empty() {
+        let first = &slices[..slices.len().min(MAX_SLICES)];
+        let count = socket.async_io(Interest::WRITABLE, |fd| Ok(rustix::io::writev(fd, first)?)).await?;
+        IoSlice::advance_slices(&mut slices, count);
     }
     Ok(())
 }
@@ -225,7 +220,7 @@ mod tests {
             for number in 0..30 {
                 let limit = [10, 3 * READ_SIZE][random.random_range(0..2)];
                 let payload = "x".repeat(random.random_range(0..limit));
-                writer.send_with(&number, Some(&payload));
+                writer.send_with(&number, Some(Arc::new(payload.clone())));
                 expected.extend(format!("{number}\t{payload}\n").bytes());
             }
             writer.close();
