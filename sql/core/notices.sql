@@ -157,6 +157,8 @@ BEGIN
         RETURN notice;
     END IF;
     error := concat_ws(': ', notice ->> 'reason', notice ->> 'error_class', notice ->> 'error_message');
+    -- Connection errors often quote a URL with its password, and more people read a channel than a dead letter.
+    error := regexp_replace(error, '(://[^/:@[:space:]]*:)[^/[:space:]]+@', E'\\1***@', 'g');
     error := replace(replace(replace(left(error, 700), '@', '(at)'), '<!', '< !'), '`', chr(39));
     content := concat_ws(chr(10),
         format(

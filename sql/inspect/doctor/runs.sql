@@ -32,7 +32,7 @@ BEGIN
             code := 'schedule.run_dead';
             says := format('its run of %s was dead-lettered as %s/%s', vtq._minute(run.due_at), run.queue, run.msg_id);
             remedy := format(
-                'Fix the cause that `vtq explain %s/%s` shows. Then retry that dead letter, or send a new run: SELECT vtq.schedule_run(%L);',
+                'Fix the cause that `vtq explain %s/%s` shows. Then retry that dead letter. If it was purged, send a new run: SELECT vtq.schedule_run(%L);',
                 run.queue, run.msg_id, run.name
             );
         ELSE

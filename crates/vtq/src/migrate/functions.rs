@@ -259,7 +259,9 @@ mod tests {
                 "_fire_as_owner",
                 "_is_declared_as_owner",
                 "_maintain_tables_as_owner",
+                "_manual_run_as_owner",
                 "_outcomes_as_owner",
+                "_runs_as_owner",
                 "_schedules_as_owner",
                 "_sequences_as_owner"
             ]

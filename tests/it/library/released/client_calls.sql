@@ -28,6 +28,7 @@ SELECT * FROM vtq._flush();
 SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._hand_in(NULL::text, NULL::integer, NULL::interval, NULL::jsonb);
 SELECT * FROM vtq._holds_key(NULL::vtq._message);
+SELECT * FROM vtq._is_leased_to(NULL::vtq._message, NULL::integer);
 SELECT * FROM vtq._kind_totals();
 SELECT * FROM vtq._last_suspension(NULL::text, NULL::bigint);
 SELECT * FROM vtq._length(NULL::text);
@@ -39,6 +40,7 @@ SELECT * FROM vtq._postpone_suspects(NULL::text, NULL::bigint[], NULL::integer[]
 SELECT * FROM vtq._prepare_queues();
 SELECT * FROM vtq._probe_locks(NULL::text);
 SELECT * FROM vtq._queues_to_copy();
+SELECT * FROM vtq._queues_with_batches(NULL::text[]);
 SELECT * FROM vtq._rebuild_queue(NULL::text);
 SELECT * FROM vtq._record_late(NULL::text, NULL::bigint[], NULL::integer[], NULL::text[]);
 SELECT * FROM vtq._record_outcome_errors(NULL::text, NULL::jsonb);

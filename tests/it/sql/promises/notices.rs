@@ -119,11 +119,12 @@ async fn chat_text_mentions_nobody_and_fits_the_limits() {
     let s = with_notices(r#"{"queue": "alerts", "chat": true}"#).await;
     s.send().await;
 
-    s.run("SELECT vtq.fail('q', msg_id, read_ct, '``` @everyone <!channel> <@U1> ' || repeat('&', 5000)) FROM vtq.read('q')").await;
+    s.run("SELECT vtq.fail('q', msg_id, read_ct, '``` @everyone <!channel> <@U1> amqp://app:hunter2@mq/ ' || repeat('&', 5000)) FROM vtq.read('q')").await;
 
     for (key, limit) in [("content", 2000), ("text", 4000)] {
         let text: String = s.value(&format!("SELECT message ->> '{key}' FROM vtq.alerts")).await;
         assert!(text.contains("q/1") && text.contains("everyone") && text.len() <= limit, "{text}");
+        assert!(text.contains("amqp://app:***(at)mq/"), "{text}");
         assert!(!text.contains('@') && !text.contains("<!") && text.matches("```").count() == 2, "{text}");
     }
 }
