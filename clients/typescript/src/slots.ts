@@ -1,6 +1,7 @@
 // Holds spare jobs until their pool has a free slot. A slot would otherwise be idle while its result travels to the engine.
 
 import { nextTurn } from './channel.js';
+import { now, SLOW_MS } from './pacer.js';
 import type { JobFrame } from './protocol.js';
 
 interface Pool {
@@ -16,6 +17,7 @@ export class Slots {
   readonly #pools = new Map<number, Pool>();
   readonly #afterStarts: () => void;
   #isRefillScheduled = false;
+  #refilledAt = 0;
 
   constructor(afterStarts: () => void) {
     this.#afterStarts = afterStarts;
@@ -50,11 +52,18 @@ export class Slots {
     pool.ended++;
     if (this.#isRefillScheduled) return;
     this.#isRefillScheduled = true;
-    nextTurn(this.#refill);
+    nextTurn(this.#refillWhenCurrent);
   }
+
+  /** A job may have blocked the event loop. One more turn reads the frames that have cancelled spares in that time. */
+  readonly #refillWhenCurrent = (): void => {
+    if (now() - this.#refilledAt > SLOW_MS) nextTurn(this.#refill);
+    else this.#refill();
+  };
 
   readonly #refill = (): void => {
     this.#isRefillScheduled = false;
+    this.#refilledAt = now();
     const pools = [...this.#pools.values()];
     for (const pool of pools) {
       pool.running -= pool.ended;

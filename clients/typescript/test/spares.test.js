@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { App } from 'vtq-postgres';
 
+import { Slots } from '../dist/slots.js';
 import { command, database, scratchDirectory, until } from './support.js';
 
 const { databaseUrl, pool, rows } = await database();
@@ -140,4 +141,18 @@ test('a job that blocks the event loop holds back at most one spare for each slo
 
   assert.ok(Math.max(...leased) <= 4, String(leased));
   assert.deepEqual(runs.sort((a, b) => a - b), numbers(3000));
+});
+
+test('after a job has blocked the event loop, a pending cancellation precedes the start of a spare', async () => {
+  const slots = new Slots(() => {});
+  const frames = [1, 2, 3].map((id) => ({ id, pool: 1, slots: 1 }));
+  const started = [];
+  for (const frame of frames) slots.add(frame, () => started.push(frame.id));
+  execFileSync('sleep', ['0.02']);
+
+  slots.free(frames[0]);
+  setImmediate(() => slots.remove(2));
+
+  await until(() => started.length === 2);
+  assert.deepEqual(started, [1, 3]);
 });
