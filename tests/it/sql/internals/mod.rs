@@ -49,7 +49,11 @@ mod repair;
 #[cfg(feature = "all-tests")]
 mod schedule;
 #[cfg(feature = "all-tests")]
+mod schedule_intervals;
+#[cfg(feature = "all-tests")]
 mod schedule_keys;
+#[cfg(feature = "all-tests")]
+mod schedule_runs;
 mod security_definer;
 mod session_settings;
 #[cfg(feature = "all-tests")]

@@ -115,10 +115,6 @@ mod results;
 #[cfg(feature = "all-tests")]
 mod schedule;
 #[cfg(feature = "all-tests")]
-mod schedule_intervals;
-#[cfg(feature = "all-tests")]
-mod schedule_runs;
-#[cfg(feature = "all-tests")]
 mod search;
 #[cfg(feature = "all-tests")]
 mod search_pages;
