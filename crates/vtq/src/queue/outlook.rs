@@ -25,6 +25,7 @@ pub(crate) struct Upcoming {
 }
 
 /// Returns a claim whose rows also have the outlook. Without messages, it returns one row with a null `msg_id`.
+/// Its additional parameter is the worker's ID.
 pub(super) fn claim(queue: &QueueName) -> String {
     let claim = sql::per_queue::claim(queue, "read");
     format!(
@@ -33,7 +34,9 @@ FROM (
     SELECT pg_relation_size('vtq."{queue}"', 'main') < {MAX_BYTES} AND CASE
         WHEN pg_relation_size('vtq._batch_count', 'main') = 0 THEN true
         ELSE vtq._queues_with_batches(ARRAY[$1]) = '{{}}'
-    END AS has_outlook
+    END AND EXISTS (
+        SELECT FROM vtq._sleeper AS s WHERE s.queue = '{queue}' AND s.worker_id = $9 AND s.until > statement_timestamp()
+    ) AS has_outlook
 ) AS g
 CROSS JOIN LATERAL (
     SELECT array_agg(u.msg_id) AS ids, array_agg(u.is_own) AS are_own,
@@ -47,7 +50,7 @@ LEFT JOIN ({claim}) AS c ON true"#
     )
 }
 
-/// Decodes any row of that claim. Returns `None` if the queue is too large, or has an open batch.
+/// Decodes any row of that claim. Returns `None` if the queue is too large, has an open batch, or lacks the worker's announcement.
 pub(super) fn decode(row: &Row, what: &str) -> Result<Option<Vec<Upcoming>>> {
     let ids = call::column::<Option<Vec<MessageId>>>(row, "ids", what)?.unwrap_or_default();
     if !call::column::<bool>(row, "has_outlook", what)? || ids.len() >= MAX_MESSAGES {
@@ -68,7 +71,7 @@ mod tests {
     use crate::{QueueOptions, Vtq};
 
     #[tokio::test]
-    async fn claim_has_an_outlook_while_the_queue_is_small_and_has_no_open_batch() {
+    async fn claim_has_an_outlook_while_the_queue_is_announced_and_small_and_has_no_open_batch() {
         let cluster = Cluster::builder().fetch_if_missing().start().unwrap();
         let vtq = Vtq::connect(&cluster.url()).await.unwrap();
         vtq.migrate().await.unwrap();
@@ -77,8 +80,13 @@ mod tests {
         // Returns the number of leased messages, and the outlook in minutes.
         let after = async |statement: &str| {
             client.batch_execute(statement).await.unwrap();
-            let terms =
-                ClaimTerms { positions: None, holder: 7, form: ClaimForm::WithOutlook, deadline: None };
+            let terms = ClaimTerms {
+                positions: None,
+                holder: 7,
+                worker_id: "w",
+                form: ClaimForm::WithOutlook,
+                deadline: None,
+            };
             let options = ReadOptions::new().qty(10).visibility_timeout(std::time::Duration::from_secs(600));
             let found = claim(&client, &"q".parse().unwrap(), &options, terms).await.unwrap();
             let brief = |one: &super::Upcoming| {
@@ -87,7 +95,8 @@ mod tests {
             (found.claimed.len(), found.outlook.map(|all| all.iter().map(brief).collect::<Vec<_>>()))
         };
 
-        assert_eq!(after("").await, (0, Some(vec![])));
+        assert_eq!(after("").await, (0, None));
+        assert_eq!(after("SELECT vtq._announce_sleep('{q}', 'w', '1 h')").await, (0, Some(vec![])));
         let group = "SELECT vtq.send('q', '1', group_key => 'g') FROM generate_series(1, 2)";
         assert_eq!(after(group).await, (1, Some(vec![(2, None, false), (1, None, false)])));
         let expected = vec![(3, Some(60), false), (2, None, false), (1, Some(10), true)];

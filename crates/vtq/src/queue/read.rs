@@ -142,6 +142,7 @@ pub(crate) struct Claim {
 pub(crate) struct ClaimTerms<'a> {
     pub(crate) positions: Option<&'a Positions>,
     pub(crate) holder: i32,
+    pub(crate) worker_id: &'a str,
     pub(crate) form: ClaimForm,
     /// A claim that reaches the server after this time returns no messages.
     pub(crate) deadline: Option<DateTime<Utc>>,
@@ -152,7 +153,7 @@ pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
     options: &ReadOptions,
-    ClaimTerms { positions, holder, form, deadline }: ClaimTerms<'_>,
+    ClaimTerms { positions, holder, worker_id, form, deadline }: ClaimTerms<'_>,
 ) -> Result<Claim> {
     let (statement, lock_timeout) = match form {
         ClaimForm::Plain => (sql::per_queue::claim(queue, "read"), None),
@@ -163,8 +164,18 @@ pub(crate) async fn claim<C: Caller>(
     let visibility_timeout = options.visibility_timeout.map(Interval);
     let ready_at = positions.map(|positions| &positions.ready_at);
     let msg_id = positions.map(|positions| &positions.msg_id);
-    let params: Params<'_> =
-        &[&queue.as_str(), &visibility_timeout, &qty, &ready_at, &msg_id, &holder, &lock_timeout, &deadline];
+    let params: Params<'_> = &[
+        &queue.as_str(),
+        &visibility_timeout,
+        &qty,
+        &ready_at,
+        &msg_id,
+        &holder,
+        &lock_timeout,
+        &deadline,
+        &worker_id,
+    ];
+    let params = if form == ClaimForm::WithOutlook { params } else { &params[..params.len() - 1] };
     let what = format!("read from queue `{queue}`");
     let mut outlook = None;
     let rows = match call::rows(client, &what, &statement, params).await {
@@ -176,7 +187,7 @@ pub(crate) async fn claim<C: Caller>(
         }
         // The outlook needs more objects than a read. The server rejects such a statement before it leases a message.
         Err(error) if form == ClaimForm::WithOutlook && !error.is_retryable() => {
-            let terms = ClaimTerms { positions, holder, form: ClaimForm::Plain, deadline };
+            let terms = ClaimTerms { positions, holder, worker_id, form: ClaimForm::Plain, deadline };
             return Box::pin(claim(client, queue, options, terms)).await;
         }
         Err(error)

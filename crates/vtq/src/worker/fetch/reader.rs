@@ -281,7 +281,13 @@ impl<'a> Reader<'a> {
         let positions = request.positions.as_ref().or(without_sweep.as_ref());
         let delay = longest_claim_delay(lease, self.shared.vtq.statement_limit());
         let deadline = session.server_time().map(|now| now + delay);
-        let terms = ClaimTerms { positions, holder: self.shared.holder(), form, deadline };
+        let terms = ClaimTerms {
+            positions,
+            holder: self.shared.holder(),
+            worker_id: &self.shared.worker_id,
+            form,
+            deadline,
+        };
         let claim = read::claim(client, &self.served.name, &options, terms);
         match session.bounded("read", claim).await {
             Err(error) if is_quick && error.is_lock_timeout() => {
