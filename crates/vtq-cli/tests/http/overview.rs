@@ -147,7 +147,7 @@ async fn cost_of_the_overview_does_not_grow_with_the_archive() {
             costs.push(cost_of_overview(&db).await);
         }
 
-        println!("pages read with {pages} and four times as many archived: {costs:?}");
+        eprintln!("pages read with {pages} and four times as many archived: {costs:?}");
         assert!(costs[0] > 0 && costs[1] < costs[0] * 5 / 4, "{costs:?}");
     }
 }

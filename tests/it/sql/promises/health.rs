@@ -148,7 +148,7 @@ async fn an_open_breaker_is_reported_with_its_start_and_the_last_error() {
 
     s.run("SELECT vtq.send('q', '1'); SELECT vtq.dead_letter('q', msg_id, read_ct, 'by_operator') FROM vtq.read('q')").await;
     let finding: String =
-        s.value("SELECT d::text FROM vtq.doctor() AS d WHERE code = 'queue.breaker_open'").await;
+        s.value("SELECT d::text FROM vtq.doctor() AS d WHERE remedy LIKE '%the breaker closes%'").await;
     assert!(
         finding.contains("being dead-lettered: 1 so far") && finding.contains("vtq pause q"),
         "{finding}"
