@@ -126,7 +126,9 @@ def large_messages(app, **options):
 def test_a_send_in_parts_returns_its_ids_in_order(app, db):
     ids = vtq.enqueue_batch(db, large_messages(app, max_attempts=3))
 
-    stored = """SELECT msg_id, message -> 'n', left(message ->> 'text', 6), max_attempts FROM vtq."default" ORDER BY 1"""
+    stored = (
+        """SELECT msg_id, message -> 'n', left(message ->> 'text', 6), max_attempts FROM vtq."default" ORDER BY 1"""
+    )
     assert rows(db, stored) == [(msg_id, n, "Zoë\n\x1ex", 3) for n, msg_id in enumerate(ids)]
     assert [msg_id.outcome for msg_id in ids] == ["sent"] * 5
 
