@@ -1,6 +1,6 @@
 //! The digest of a function's body, which shows whether a tool or a person has changed it.
 //!
-//! It is two SHA-256 values: that of the exact body, and that of the body without comment lines and white space. Either
+//! It is two SHA-256 values: one for the exact body, and one for the body without comment lines and white space. Either
 //! may match. So line ends and indentation do not matter, and an unchanged body is cheap to compare.
 
 use super::file::hex_digest;

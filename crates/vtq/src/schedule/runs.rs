@@ -14,7 +14,7 @@ use crate::message::MessageId;
 use crate::sql::call;
 use crate::sql::param::Params;
 
-/// What became of a scheduled run.
+/// The outcome of a scheduled run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
