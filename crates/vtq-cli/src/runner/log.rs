@@ -187,8 +187,13 @@ impl Log {
         lines.into_iter().filter(|_| !self.is_printed).for_each(|line| self.print(line));
     }
 
+    /// Returns whether lines of a level are logged. Check this before building a line for every message.
+    pub(crate) fn is_enabled(&self, level: Level) -> bool {
+        level >= self.min_level
+    }
+
     pub(crate) fn emit(&self, line: Line) {
-        if line.level < self.min_level {
+        if !self.is_enabled(line.level) {
             return;
         }
         let forward = self.forward.read().unwrap_or_else(PoisonError::into_inner);
@@ -234,7 +239,7 @@ impl Log {
 
     pub(crate) fn take_note(&self, queue: &QueueName, lease: Lease) -> Option<String> {
         let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
-        notes.remove(&(queue.clone(), lease))
+        if notes.is_empty() { None } else { notes.remove(&(queue.clone(), lease)) }
     }
 }
 

@@ -197,12 +197,13 @@ pub(crate) async fn claim<C: Caller>(
         }
         rows => rows?,
     };
-    let claimed = |row| {
-        let mut message = Message::from_row(row)?;
-        message.max_attempts = call::column(row, MAX_ATTEMPTS, &what)?;
-        Ok(Claimed::new(message, call::column(row, HAS_LANE, &what)?))
-    };
-    let mut claimed: Vec<Claimed> = rows.iter().map(claimed).collect::<Result<_>>()?;
+    let mut claimed = Vec::with_capacity(rows.len());
+    // Each row is freed once it is decoded, so that a read does not hold all of its payloads twice.
+    for row in rows {
+        let mut message = Message::from_row(&row)?;
+        message.max_attempts = call::column(&row, MAX_ATTEMPTS, &what)?;
+        claimed.push(Claimed::new(message, call::column(&row, HAS_LANE, &what)?));
+    }
     sort_by_due_time(&mut claimed);
     Ok(Claim { claimed, outlook })
 }

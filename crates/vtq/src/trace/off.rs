@@ -25,6 +25,10 @@ impl RunSpan {
         Self
     }
 
+    pub(crate) fn of_sender(_: &Message) -> Self {
+        Self
+    }
+
     pub(crate) fn invalid_header(&self) -> Option<&'static str> {
         None
     }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::sync::Arc;
 
+use futures_util::future::Either;
 use opentelemetry_0_33::propagation::TextMapPropagator;
 use opentelemetry_0_33::trace::{
     FutureExt, Link, SpanBuilder, SpanKind, Status, TraceContextExt, TraceState, Tracer,
@@ -62,7 +63,8 @@ impl Sender {
 
 /// The span of a run, in the trace in which the message was sent.
 pub(crate) struct RunSpan {
-    context: Context,
+    /// `None` if there is no span to activate.
+    context: Option<Context>,
     invalid_header: Option<&'static str>,
 }
 
@@ -86,7 +88,13 @@ impl RunSpan {
             span = span.with_links(vec![Link::with_context(sender.span().span_context().clone())]);
         }
         let span = global::tracer("vtq").build_with_context(span, &sender);
-        Self { context: sender.with_span(span), invalid_header }
+        Self { context: Some(sender.with_span(span)), invalid_header }
+    }
+
+    /// Only propagates the sender's span. Without a tracer provider, [`Self::start`] does the same at a higher cost.
+    pub(crate) fn of_sender(message: &Message) -> Self {
+        let (sender, invalid_header) = sender(message);
+        Self { context: sender.has_active_span().then_some(sender), invalid_header }
     }
 
     /// Returns the name of a trace header of the message that was ignored because it is invalid.
@@ -96,19 +104,22 @@ impl RunSpan {
 
     /// Runs a closure in the span.
     pub(crate) fn around<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _active = self.context.clone().attach();
+        let _active = self.context.clone().map(Context::attach);
         work()
     }
 
     /// Makes the span active whenever the future is polled.
     pub(crate) fn follow<F: Future>(&self, run: F) -> impl Future<Output = F::Output> + use<F> {
-        run.with_context(self.context.clone())
+        match &self.context {
+            Some(context) => Either::Left(run.with_context(context.clone())),
+            None => Either::Right(run),
+        }
     }
 
     /// Ends the span with the attempt's outcome and any error class. The error text is omitted, because it may quote the
     /// payload.
     pub(crate) fn end(self, outcome: &'static str, error: Option<&str>) {
-        let span = self.context.span();
+        let Some(span) = self.context.as_ref().map(Context::span) else { return };
         span.set_attribute(KeyValue::new("messaging.vtq.outcome", outcome));
         if let Some(class) = error {
             span.set_attribute(KeyValue::new("error.type", class.to_owned()));
@@ -120,7 +131,11 @@ impl RunSpan {
 
 /// Extracts the sender's trace context from the headers of a message. Also returns the name of an invalid header.
 fn sender(message: &Message) -> (Context, Option<&'static str>) {
-    let headers = message.headers.as_deref().and_then(|headers| serde_json::from_str(headers.get()).ok());
+    // The search avoids parsing the headers of messages without a trace.
+    let is_name = |part: &[u8]| part.eq_ignore_ascii_case(TRACEPARENT.as_bytes());
+    let headers = message.headers.as_deref().map(RawValue::get);
+    let headers = headers.filter(|text| text.as_bytes().windows(TRACEPARENT.len()).any(is_name));
+    let headers = headers.and_then(|text| serde_json::from_str(text).ok());
     let Some::<HashMap<String, &RawValue>>(headers) = headers else { return (Context::new(), None) };
     let header = |wanted: &str| {
         let (_, value) = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;

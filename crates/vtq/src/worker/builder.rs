@@ -165,6 +165,7 @@ pub(super) struct Settings {
     pub(super) wake_up: WakeUp,
     pub(super) is_once: bool,
     pub(super) has_breaker: bool,
+    pub(super) has_spans: bool,
     pub(super) events: Events,
 }
 
@@ -180,6 +181,7 @@ impl Default for Settings {
             wake_up: WakeUp::default(),
             is_once: false,
             has_breaker: true,
+            has_spans: true,
             events: Events::default(),
         }
     }
@@ -303,6 +305,13 @@ impl WorkerBuilder {
     /// A worker that runs [`once`](Self::once) has no circuit breaker.
     pub fn circuit_breaker(mut self, is_on: bool) -> Self {
         self.settings.has_breaker = is_on;
+        self
+    }
+
+    /// Sets whether attempts get spans. For `vtq start`, which knows whether it has a tracer provider.
+    #[doc(hidden)]
+    pub fn spans(mut self, is_on: bool) -> Self {
+        self.settings.has_spans = is_on;
         self
     }
 

@@ -120,13 +120,15 @@ pub(super) fn line(
 
 fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
     match event {
-        WorkerEvent::RunStarted { queue, lease, attempt } => Some(
-            Line::of(events::RUN_STARTED)
-                .queue(queue)
-                .with("msg_id", lease.id)
-                .with("read_ct", lease.read_ct)
-                .with("attempt", *attempt),
-        ),
+        WorkerEvent::RunStarted { queue, lease, attempt } if log.is_enabled(events::RUN_STARTED.level) => {
+            Some(
+                Line::of(events::RUN_STARTED)
+                    .queue(queue)
+                    .with("msg_id", lease.id)
+                    .with("read_ct", lease.read_ct)
+                    .with("attempt", *attempt),
+            )
+        }
         WorkerEvent::Settled { queue, lease, attempt, ending, ran } => {
             let why = log.take_note(queue, *lease);
             let level = match ending {
@@ -134,6 +136,9 @@ fn run(log: &Log, event: &WorkerEvent) -> Option<Line> {
                 Ending::Dead => Level::Error,
                 _ => Level::Warn,
             };
+            if !log.is_enabled(level) {
+                return None;
+            }
             let because = why.as_ref().map_or_else(String::new, |why| format!("{why}, "));
             let result = match ending {
                 Ending::GivenBack => "released".to_owned(),

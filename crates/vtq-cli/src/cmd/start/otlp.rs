@@ -46,6 +46,10 @@ impl Traces {
         }
     }
 
+    pub(super) fn is_on(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Exports the remaining spans.
     pub(super) async fn end(self) {
         if let Some(traces) = self.0 {

@@ -81,7 +81,8 @@ impl<'a> Service<'a> {
         let Self { global, args, log, vtq, groups, shutdown, renews_credentials } = self;
         let traces = Traces::start(log);
         let name = Arc::new(OnceLock::new());
-        let worker = builder(vtq, args, log, &handlers, &name, remote.cloned())?.build()?;
+        let worker =
+            builder(vtq, args, log, &handlers, &name, remote.cloned())?.spans(traces.is_on()).build()?;
         remote.iter().for_each(|remote| remote.set_health(worker.health()));
         if let Some(control) = handlers.pipe_control() {
             control.set_health(worker.health());

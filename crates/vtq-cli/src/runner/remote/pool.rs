@@ -112,7 +112,8 @@ impl Pool {
             return released("no handler process is ready");
         };
         if let Some(unknown) = &mut unknown {
-            unknown.outcome = context.excuse_suspensions(unknown.outcome.clone()).await;
+            // A future with a database call is large, and every attempt would otherwise copy it.
+            unknown.outcome = Box::pin(context.excuse_suspensions(unknown.outcome.clone())).await;
         }
         let Some(sent) = sent else {
             self.remote.report_outcome(attempt, context, None).await;

@@ -65,7 +65,11 @@ pub(crate) async fn execute(
         }),
     };
     let handler = &shared.capsules[capsule].handler;
-    let traced = RunSpan::start(name, &message, &shared.worker_id);
+    let traced = if shared.settings.has_spans {
+        RunSpan::start(name, &message, &shared.worker_id)
+    } else {
+        RunSpan::of_sender(&message)
+    };
     if let Some(header) = traced.invalid_header() {
         warn_of_trace_header(shared, name, lease.id, header);
     }

@@ -85,15 +85,16 @@ impl Slot<'_> {
         if isolation == Isolation::Worker || must_stand_aside || shared.gate.has_suspect() {
             self.pass = None;
         }
+        // The futures for suspects are boxed, because every slot's task would otherwise have their size.
         if must_stand_aside {
-            suspect::stand_aside(shared, delivery).await;
+            Box::pin(suspect::stand_aside(shared, delivery)).await;
             suspect::wake_other_shards(shared);
         } else if isolation == Isolation::Worker {
             // The gate is open again when this returns, and only then is the fetcher woken: it reads nothing while the
             // gate is closed.
-            suspect::run_alone(shared, capsule, delivery, is_strict).await;
+            Box::pin(suspect::run_alone(shared, capsule, delivery, is_strict)).await;
             suspect::wake_other_shards(shared);
-        } else if !is_suspect || suspect::start_beside(shared, &delivery.attempt, isolation).await {
+        } else if !is_suspect || Box::pin(suspect::start_beside(shared, &delivery.attempt, isolation)).await {
             if self.pass.is_none() {
                 self.pass = Some(shared.gate.enter().await);
             }
