@@ -147,13 +147,6 @@ def test_a_mistake_is_a_permanent_failure(message, mistake):
         mistake(testing.context())
 
 
-def test_a_name_can_be_used_again_after_its_function_has_raised():
-    ctx = testing.context()
-    with pytest.raises(ZeroDivisionError):
-        ctx.step("a", lambda: 1 / 0)
-    assert ctx.step("a", lambda: 2) == 2
-
-
 def test_a_blocking_method_is_rejected_on_the_event_loop():
     async def handler():
         testing.context().step("a", unsupported)

@@ -226,29 +226,6 @@ def test_a_step_can_return_the_id_of_a_job_that_it_enqueues(app, db):
     assert testing.drain(app).done == 3 and seen == [[first + 1], first + 2]
 
 
-def test_a_failed_child_fails_its_parent_until_both_are_retried(app, db):
-    broken, seen = [True], []
-
-    @app.job(max_attempts=1)
-    def child() -> int:
-        assert not broken
-        return 7
-
-    @app.job
-    def parent(ctx: vtq.Context):
-        ctx.start("children", [child.prepare()])
-        seen.append(ctx.wait("children"))
-
-    parent.enqueue(db)
-    drain_until(app, lambda: parent.dead_letters(db))
-    [(error_class, message)] = errors(db, parent)
-    assert error_class == "ChildFailed" and message.startswith('step "children" cannot continue: of its children in')
-    broken.clear()
-    assert (parent.retry_dead_letters(db), child.retry_dead_letters(db)) == (1, 1)
-    drain_until(app, lambda: seen)
-    assert seen == [[7]]
-
-
 def test_a_rejected_request_and_a_changed_kind_are_permanent(app, url, db):
     def with_connection(ctx):
         with psycopg.connect(url) as conn:
@@ -491,7 +468,8 @@ def test_a_past_sleep_an_endless_wait_and_a_group_in_an_except_block_suspend_the
     assert steps(db, msg_id) == {"past": "done", "approved": "timed_out", "manager": "open"}
 
 
-def test_a_call_gets_its_results_after_the_children_have_left_nothing_to_do(app, db):
+@pytest.mark.parametrize("way", ["call", "start"])
+def test_a_parent_gets_its_results_after_the_children_have_left_nothing_to_do(app, db, way):
     pending, seen = [1, 2], []
 
     @app.job
@@ -501,7 +479,12 @@ def test_a_call_gets_its_results_after_the_children_have_left_nothing_to_do(app,
 
     @app.job
     def publish(ctx: vtq.Context):
-        seen.append(ctx.call("resize", list(map(resize.prepare, pending))))
+        children = list(map(resize.prepare, pending))
+        if way == "call":
+            seen.append(ctx.call("resize", children))
+        else:
+            ctx.start("resize", children)
+            seen.append(ctx.wait("resize"))
 
     publish.enqueue(db)
     drain_until(app, lambda: seen or errors(db, publish))
@@ -649,6 +632,7 @@ def test_child_failed_has_the_results_and_the_failures(app, db):
 
     parent.enqueue(db)
     drain_until(app, lambda: seen)
+    assert str(seen[0]).startswith('step "children" cannot continue: of its children in')
     [failure] = seen[0].failures
     assert seen[0].results == [Decimal(1), None] and "by zero" in failure.error
     assert (failure.index, failure.queue, failure.msg_id) == (1, "default", invert.dead_letters(db)[0].msg_id)

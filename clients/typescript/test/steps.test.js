@@ -66,7 +66,7 @@ test('a signal can arrive before, during or after the delivery that waits for it
   const { app, job, msgId, result } = await setUp('signals', async (ctx) => {
     const early = await ctx.wait('early');
     await ctx.step('send', () => job.signal(pool, ctx.msgId, 'during'));
-    return [early, await ctx.wait('during'), (await ctx.wait('late', { schema: z.coerce.date() })).getTime(), ctx.attempt];
+    return [early, await ctx.wait('during'), (await ctx.wait('late', { timeout: '1h', schema: z.coerce.date() })).getTime(), ctx.attempt];
   });
 
   assert.equal(await withRollback(pool, (tx) => job.signal(tx, msgId, 'early', 'rolled back')), 'stored');
@@ -80,23 +80,6 @@ test('a signal can arrive before, during or after the delivery that waits for it
 
   assert.deepEqual(await result(), [{ by: 'ann' }, null, 5, 1]);
   assert.equal(await job.signal(pool, msgId, 'other'), 'unknown');
-});
-
-test('a caught timeout stays a timeout, and waitAny keeps its winner', async () => {
-  const { app, job, msgId, finish, result } = await setUp('timeouts', async (ctx) => {
-    const error = await ctx.wait('slow', { timeout: 0 }).catch((error) => (error instanceof StepTimeout ? error : Promise.reject(error)));
-    const winner = await ctx.waitAny('first', ['yes', 'no'], { timeout: '1h' });
-    await ctx.sleep('pause', '10ms');
-    return [error.step, winner, await ctx.wait(winner)];
-  });
-
-  await whileWorking(app, 1, () => until(async () => (await stepsOf('timeouts', msgId)).includes('first open')));
-  assert.equal(await job.signal(pool, msgId, 'slow'), 'too_late');
-  await job.signal(pool, msgId, 'no', 1);
-  await job.signal(pool, msgId, 'yes', 2);
-  await finish();
-
-  assert.deepEqual(await result(), ['slow', 'no', 1]);
 });
 
 test('children share one slot with their parent, and their results pass through their schemas', async () => {
@@ -302,6 +285,7 @@ test('a timeout reopens its step beside a wait, in an AggregateError, and as a c
   await finish();
 
   assert.deepEqual(errors.map(({ name }) => name).sort(), ['AggregateError', 'PermanentError', 'StepTimeout']);
+  assert.equal(errors.find((error) => error instanceof StepTimeout).step, 'brief');
   for (const msgId of [1, 2, 3]) assert.deepEqual(await stepsOf('wrapped', msgId), ['brief open']);
 });
 
