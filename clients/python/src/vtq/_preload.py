@@ -133,7 +133,7 @@ class Parent:
         try:
             pid = os.fork()
         except OSError as error:
-            logger.error("cannot fork a handler process: %s", error, extra={"event": "process_not_started"})
+            logger.warning("cannot fork a handler process: %s", error, extra={"event": "process_not_started"})
             stand_in.close()
             return None
         if pid != 0:
