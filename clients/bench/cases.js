@@ -46,12 +46,12 @@ export const cases = [
   { name: 'Bulk enqueue, 10 kB', jobs: 3000, env: { BULK: 1000, EVENTS }, participants: senders },
   {
     name: '10 slots',
-    jobs: 40_000,
+    jobs: 60_000,
     env: { SLOTS: DEFAULT_SLOTS },
     hasPings: true,
     participants: [
-      ...[typescript, graphile, withShare(0.05, pgBoss)],
-      ...[coroutines, threads, withShare(0.05, pgQueuer), withShare(0.02, procrastinate)],
+      ...[typescript, graphile, withShare(0.03, pgBoss)],
+      ...[coroutines, threads, withShare(0.03, pgQueuer), withShare(0.01, procrastinate)],
     ],
   },
   {
