@@ -52,6 +52,7 @@ pub(crate) struct Global {
     /// Log to standard error; -vv and -vvv log more
     ///
     /// By default, only warnings and errors are logged. RUST_LOG overrides this option. Payloads are never logged.
+    /// The worker of `vtq start` has its own log, which ignores RUST_LOG. There, -v adds every attempt.
     #[arg(long, short, global = true, action = ArgAction::Count)]
     pub(crate) verbose: u8,
     /// When to use color
