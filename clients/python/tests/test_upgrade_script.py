@@ -1,6 +1,5 @@
 """The manual's Alembic migration runs the script of `vtq migrate --sql --from`."""
 
-import gzip
 import io
 import re
 import subprocess
@@ -10,21 +9,10 @@ import pytest
 from alembic import command
 from alembic.config import Config
 from conftest import rows
-from test_manual import ROOT, blocks
+from dumps import restore
+from test_manual import blocks
 
 from vtq._program import find_binary
-
-
-def restore(url, dump):
-    text = gzip.decompress((ROOT / "tests/it/library/released" / dump).read_bytes()).decode()
-    text = re.sub(r"^(\\(un)?restrict .*|.* SET \(pg_attver=.*)$", "", text, flags=re.MULTILINE)
-    parts = re.split(r"^(COPY [^\n]* FROM stdin;)\n(.*?)^\\\.$", text, flags=re.MULTILINE | re.DOTALL)
-    with psycopg.connect(url) as connection, connection.cursor() as cursor:
-        cursor.execute(parts[0])
-        for statement, data, rest in zip(parts[1::3], parts[2::3], parts[3::3], strict=True):
-            with cursor.copy(statement) as copy:
-                copy.write(data)
-            cursor.execute(rest)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,33 @@
+"""An application may be deployed before its migration, so senders must work on the schema of 0.4.0."""
+
+import psycopg
+import pytest
+from conftest import rows
+from dumps import restore
+
+import vtq
+
+
+def test_senders_work_before_the_migration(empty_url):
+    restore(empty_url, "format_8.sql.gz")
+    app = vtq.App(empty_url)
+
+    @app.job(queue="previous", max_attempts=1)
+    def order(n: int, text: str = ""): ...
+
+    with psycopg.connect(empty_url, autocommit=True) as db:
+        db.execute("SELECT vtq.create_queue('previous')")
+        awaited = order.using(keep_result=True).enqueue(db, 0)
+        unique = [order.using(unique_key="once").enqueue(db, 1).outcome for _ in range(2)]
+        small = vtq.enqueue_batch(db, [order.prepare(2)] * 3)
+        large = vtq.enqueue_batch(db, [order.prepare(3, "x" * 600_000)] * 3)
+        db.execute("""
+            SELECT vtq.fail('previous', msg_id, read_ct, '{"class": "CartError", "code": "sold_out"}')
+            FROM vtq.read('previous', qty => 1)
+        """)
+
+        error = pytest.raises(vtq.ResultError, order.result, db, awaited, timeout=0).value
+        assert (error.state, error.error_class, error.code) == ("dead", "CartError", "sold_out")
+        assert unique == ["sent", "skipped"]
+        assert order.cancel_all(db, {"n": 1}) == 1
+        assert rows(db, "SELECT msg_id FROM vtq.previous ORDER BY 1") == [(msg_id,) for msg_id in small + large]
