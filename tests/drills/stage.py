@@ -20,10 +20,11 @@ USER = "nobody" if os.geteuid() == 0 else None
 
 
 class Server:
-    """A PostgreSQL with default settings, but that it does not wait for the disk. It listens in its folder only."""
+    """A PostgreSQL with default settings, but that it waits for the disk only if it `is_durable`. It listens in its folder only."""
 
-    def __init__(self, folder, max_connections):
+    def __init__(self, folder, max_connections, is_durable=False):
         self.max_connections = max_connections
+        self.is_durable = is_durable
         self.folder = Path(folder)
         self.log = self.folder / "log"
         self.run("initdb", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-locale", "--no-sync")
@@ -32,7 +33,7 @@ class Server:
         subprocess.run([PG_BIN / program, "-D", self.folder, *words], check=True, stdout=subprocess.DEVNULL, user=USER, cwd="/")
 
     def start(self):
-        self.run("pg_ctl", "start", "-l", self.log, "-o", f"-F -N {self.max_connections} -h '' -k {self.folder}")
+        self.run("pg_ctl", "start", "-l", self.log, "-o", f"-c fsync={self.is_durable} -N {self.max_connections} -h '' -k {self.folder}")
 
     def stop(self):
         self.run("pg_ctl", "stop")
@@ -74,14 +75,14 @@ class Server:
 
 
 @contextlib.contextmanager
-def database(max_connections=400):
+def database(max_connections=400, is_durable=False):
     """Starts a server, and points DATABASE_URL at a database of it with a queue `orders`."""
     for name in [name for name in os.environ if name.startswith("PG") or name in ("VTQ_SHARD_URLS", "VTQ_LISTEN_URL")]:
         del os.environ[name]
     with tempfile.TemporaryDirectory() as folder:
         if USER:
             shutil.chown(folder, USER)
-        server = Server(folder, max_connections)
+        server = Server(folder, max_connections, is_durable)
         server.start()
         try:
             server.new_database("drill")
