@@ -120,6 +120,20 @@ def browse(chromium):
     assert errors == []
 
 
+def counted_total(page):
+    """Returns the heading with the number of a search's matches. A page omits a number that takes long, so this reloads it."""
+    heading = page.locator("#total h2")
+
+    def is_counted():
+        if not heading.inner_text().startswith("More than"):
+            return True
+        page.reload()
+        return False
+
+    wait_until("the number of matches", is_counted)
+    return heading
+
+
 def on_screen(page, width, theme="light"):
     """Shows an open page on another screen, which is much quicker than opening it there."""
     page.set_viewport_size({"width": width, "height": 900})

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from conftest import VTQ, Site, review, start, wait_until
+from conftest import VTQ, Site, counted_total, review, start, wait_until
 from playwright.sync_api import Page, Route, expect
 from test_work import visit
 
@@ -99,7 +99,7 @@ def test_flooding_tenant_is_found_and_moved_away(site: Site, browse: Browse) -> 
         expect(first_value).to_contain_text(re.compile(r"account\.tenant.*globex.*9\d%"))
         review(page, "flood-queue")
         first_value.get_by_role("link").click()
-        expect(page.locator("#total h2")).to_have_text(re.compile(r"2,9\d\d messages"))
+        expect(counted_total(page)).to_have_text(re.compile(r"2,9\d\d messages"))
         assert "S3CRET" not in page.content()
         review(page, "flood-list")
         page.get_by_label("All matches").check()

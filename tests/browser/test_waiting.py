@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from conftest import VTQ, Site, review, start
+from conftest import VTQ, Site, counted_total, review, start
 from playwright.sync_api import Page, expect
 from test_work import visit
 
@@ -48,7 +48,7 @@ def test_approval_is_counted_listed_and_answered(site: Site, browse: Browse) -> 
     expect(page.locator("#waiting tr", has_text="manager-ok")).to_contain_text("122")
     review(page, "waiting-queue")
     page.click("#waiting a:has-text('manager-ok')")
-    expect(page.locator("#total h2")).to_have_text("122 messages")
+    expect(counted_total(page)).to_have_text("122 messages")
     review(page, "waiting-list")
     page.click("text=orders/122")
     review(page, "waiting-approval")
