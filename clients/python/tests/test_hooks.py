@@ -7,7 +7,7 @@ import pickle
 import time
 
 import pytest
-from conftest import finish, rows, send
+from conftest import finish, rows, send, wait_until
 
 import vtq
 from vtq import testing
@@ -51,8 +51,8 @@ def test_every_cause_of_a_dead_letter_reaches_the_hooks_and_the_logger(app, db, 
         await asyncio.sleep(600)
 
     @app.job(timeout=0.1, max_attempts=1)
-    def late():
-        time.sleep(0.5)
+    def late(ctx: vtq.Context):
+        wait_until(lambda: ctx.cancelled)
 
     @app.job
     def refused():

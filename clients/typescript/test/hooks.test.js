@@ -6,7 +6,6 @@ import { once } from 'node:events';
 import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 
 import pino from 'pino';
 import { App, Defer, PermanentError, RetryAfter } from 'vtq-postgres';
@@ -46,7 +45,10 @@ test('a timeout and an expiry reach the hooks and a pino logger', async () => {
   const [heard, lines] = [{}, []];
   const logger = pino({}, { write: (line) => lines.push(JSON.parse(line)) });
   const onDeadLetter = (error, { msgId }) => (heard[msgId] = error.errorClass ?? error.name);
-  const handler = (isAborted, { signal }) => (isAborted ? once(signal, 'abort').then(() => Promise.reject(new Error('wrapped'))) : sleep(500));
+  const handler = async (throws, { signal }) => {
+    await once(signal, 'abort');
+    if (throws) throw new Error('wrapped');
+  };
   const { app, job } = await setUp('late', { logger, onDeadLetter }, { timeout: 0.1 }, handler);
   await job.enqueueBatch(pool, [true, false]);
   await rows(`SELECT vtq.send('late', '1', '{"vtq_kind": "job"}', expires_at => now() + interval '0.1 s'), pg_sleep(0.1)`);
