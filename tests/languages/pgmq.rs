@@ -55,7 +55,7 @@ async fn celery_works_with_its_own_transport() {
     run_celery_task("billing").await;
 }
 
-/// Starts a worker for an example module, sends one task, and waits until it has run.
+/// Sends one task of an example module, starts a worker, and waits until the task has run.
 async fn run_celery_task(module: &str) {
     let db = database().await;
     let client = db.client().await;
@@ -68,15 +68,16 @@ async fn run_celery_task(module: &str) {
         command.env("PYTHONDONTWRITEBYTECODE", "1").current_dir(said.path());
         command
     };
+    // kombu-pgmq creates a table of its own on first use, which fails if two processes do so concurrently.
+    let sent =
+        command("python", &["-c", &format!("import {module}; {module}.charge.delay(7)")]).output().unwrap();
+    assert!(sent.status.success(), "{}", String::from_utf8_lossy(&sent.stderr));
+
     let words = ["-A", module, "worker", "--concurrency", "1", "--loglevel", "warning"];
     let mut worker = command("celery", &words);
     worker.stdout(Stdio::null()).stderr(fs::File::create(&log).unwrap());
     let mut worker = Running(worker.spawn().unwrap());
 
-    let sent =
-        command("python", &["-c", &format!("import {module}; {module}.charge.delay(7)")]).output().unwrap();
-
-    assert!(sent.status.success(), "{}", String::from_utf8_lossy(&sent.stderr));
     until(&client, "SELECT total_messages = 1 AND queue_length = 0 FROM pgmq.metrics('celery')").await;
     kill(Pid::from_raw(worker.0.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
     let _ = tokio::task::spawn_blocking(move || worker.0.wait()).await.unwrap().unwrap();
