@@ -1,10 +1,12 @@
 //! Installs the SQL functions, and checks whether those in a database match this library's.
 
+use std::sync::LazyLock;
+
 use tokio_postgres::GenericClient;
 use tokio_postgres::error::SqlState;
 
 use super::digest;
-use super::file::{checksum, run_file};
+use super::file::{FUNCTIONS_CHECKSUM, run_file};
 use super::history::{FUNCTIONS_VERSION, History, record};
 use super::revision::REVISION;
 use crate::error::{Error, Result};
@@ -24,7 +26,7 @@ pub(super) async fn install_if_changed<C: GenericClient + Caller>(
         install(client, file).await?;
     }
     client.batch_execute(&closing_sql()).await.map_err(|error| Error::db("migrate", &error))?;
-    record(client, FUNCTIONS_VERSION, "functions", &checksum(sql::FUNCTIONS)).await?;
+    record(client, FUNCTIONS_VERSION, "functions", &FUNCTIONS_CHECKSUM).await?;
     Ok(true)
 }
 
@@ -48,18 +50,13 @@ pub(super) fn closing_sql() -> String {
 
 /// Returns the statement that follows the files of schema `pgmq`.
 pub(super) fn pgmq_closing_sql() -> String {
-    let names: Vec<&str> = sql::PGMQ.iter().flat_map(Definition::all).map(|function| function.name).collect();
+    let names: Vec<&str> = PGMQ_DEFINITIONS.iter().map(|function| function.name).collect();
     format!("{};", install::MARK_PGMQ.replace(install::NAMES, &names.join(",")))
 }
 
 /// Returns the names of this program's functions in schema `vtq`.
 pub(super) fn names() -> Vec<&'static str> {
-    sql::FUNCTIONS
-        .iter()
-        .flat_map(Definition::all)
-        .map(|function| function.name)
-        .chain([REVISION_FUNCTION])
-        .collect()
+    DEFINITIONS.iter().map(|function| function.name).chain([REVISION_FUNCTION]).collect()
 }
 
 /// Returns the revision of the installed functions, without relying on the record of migrations.
@@ -99,9 +96,9 @@ pub(super) async fn drop_unused<C: Caller>(client: &C) -> Result<()> {
 
 /// Returns the qualified name of each function, and the digest of its body.
 pub(super) fn digests() -> (Vec<String>, Vec<String>) {
-    let definitions = sql::FUNCTIONS.iter().chain(sql::PGMQ).flat_map(Definition::all);
+    let definitions = DEFINITIONS.iter().chain(&*PGMQ_DEFINITIONS);
     definitions
-        .map(|function| (format!("{}.{}", function.schema, function.name), digest::of_body(function.body)))
+        .map(|function| (format!("{}.{}", function.schema, function.name), function.digest.clone()))
         .chain([(format!("vtq.{REVISION_FUNCTION}"), digest::of_body(&revision_body()))])
         .unzip()
 }
@@ -111,7 +108,7 @@ pub(super) fn verification_sql(files: &'static [File]) -> String {
     let (names, digests): (Vec<String>, Vec<String>) = files
         .iter()
         .flat_map(Definition::all)
-        .map(|function| (format!("{}.{}", function.schema, function.name), digest::of_body(function.body)))
+        .map(|function| (format!("{}.{}", function.schema, function.name), function.digest))
         .unzip();
     let literal = |values: Vec<String>| format!("{{{}}}", values.join(",\n"));
     install::require_digests(&literal(names), &literal(digests))
@@ -178,10 +175,9 @@ async fn replace<C: GenericClient>(client: &C, name: &str, text: &str) -> Result
 ///
 /// A restore can lose functions, and security linters advise changing their `search_path` or SECURITY DEFINER.
 pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
-    let definitions: Vec<Definition<'_>> = sql::FUNCTIONS.iter().flat_map(Definition::all).collect();
+    let definitions = &*DEFINITIONS;
     let names: Vec<&str> = definitions.iter().map(|definition| definition.name).collect();
-    let digests: Vec<String> =
-        definitions.iter().map(|definition| digest::of_body(definition.body)).collect();
+    let digests: Vec<&str> = definitions.iter().map(|definition| definition.digest.as_str()).collect();
     let paths: Vec<Option<&str>> = definitions.iter().map(|definition| definition.search_path).collect();
     let setting_cts: Vec<i32> = definitions.iter().map(|definition| definition.setting_ct).collect();
     let definers: Vec<bool> = definitions.iter().map(|definition| definition.is_definer).collect();
@@ -193,11 +189,19 @@ pub(crate) async fn changed<C: Caller>(client: &C) -> Result<Vec<String>> {
 struct Definition<'a> {
     schema: &'a str,
     name: &'a str,
-    body: &'a str,
+    digest: String,
     search_path: Option<&'a str>,
     setting_ct: i32,
     is_definer: bool,
 }
+
+/// The functions of schema `vtq`. A migration uses them in several steps, so they are parsed and hashed once.
+static DEFINITIONS: LazyLock<Vec<Definition<'static>>> =
+    LazyLock::new(|| sql::FUNCTIONS.iter().flat_map(Definition::all).collect());
+
+/// The functions of schema `pgmq`.
+static PGMQ_DEFINITIONS: LazyLock<Vec<Definition<'static>>> =
+    LazyLock::new(|| sql::PGMQ.iter().flat_map(Definition::all).collect());
 
 /// The text that precedes each function's name in a file.
 const CREATE: &str = "\nCREATE OR REPLACE FUNCTION ";
@@ -217,7 +221,7 @@ impl<'a> Definition<'a> {
         Some(Self {
             schema,
             name,
-            body,
+            digest: digest::of_body(body),
             search_path: settings.iter().find_map(|setting| setting.strip_prefix("search_path = ")),
             setting_ct: i32::try_from(settings.len()).ok()?,
             is_definer: head.lines().any(|line| line == "SECURITY DEFINER"),

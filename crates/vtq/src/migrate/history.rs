@@ -1,11 +1,11 @@
 //! The table `vtq._migration`, which records what was installed, with which checksum and by which release.
 
-use super::file::checksum;
+use super::file::{FUNCTIONS_CHECKSUM, PGMQ_CHECKSUM, checksum};
 use super::revision::{REVISION, oldest_supported};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
-use crate::sql::{self, MIGRATIONS, install};
+use crate::sql::{MIGRATIONS, install};
 
 /// The version of this library, recorded with everything that it installs.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -69,7 +69,7 @@ pub(crate) async fn schema_state<C: Caller>(client: &C) -> Result<SchemaState> {
     let history = History::load(client).await?;
     history.check()?;
     let has_all = MIGRATIONS.iter().all(|migration| history.has(migration.version));
-    let has_pgmq = history.checksum_of(PGMQ_VERSION).is_none_or(|known| known == checksum(sql::PGMQ));
+    let has_pgmq = history.checksum_of(PGMQ_VERSION).is_none_or(|known| known == *PGMQ_CHECKSUM);
     let is_installed = history.has_our_functions() && has_pgmq && !history.has(REBUILD_VERSION);
     let is_usable = has_all && (history.is_newer() || is_installed);
     Ok(if is_usable { SchemaState::Current } else { SchemaState::Behind })
@@ -177,7 +177,7 @@ impl History {
     /// Returns whether the recorded functions are this program's.
     pub(super) fn has_our_functions(&self) -> bool {
         self.functions()
-            .is_some_and(|row| row.revision == Some(*REVISION) && row.checksum == checksum(sql::FUNCTIONS))
+            .is_some_and(|row| row.revision == Some(*REVISION) && row.checksum == *FUNCTIONS_CHECKSUM)
     }
 
     /// Returns whether the table is known to have its revision columns.

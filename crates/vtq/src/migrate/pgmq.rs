@@ -2,7 +2,7 @@
 
 use tokio_postgres::GenericClient;
 
-use super::file::{checksum, run_file};
+use super::file::{PGMQ_CHECKSUM, run_file};
 use super::functions;
 use super::history::{History, PGMQ_VERSION, forget, record};
 use super::report::MigrateReport;
@@ -51,7 +51,6 @@ pub(super) async fn install<C: GenericClient + Caller>(
     layer: Layer,
     report: &mut MigrateReport,
 ) -> Result<()> {
-    let functions = checksum(sql::PGMQ);
     match layer {
         Layer::Unwanted if history.has(PGMQ_VERSION) => {
             // The schema was dropped.
@@ -59,7 +58,7 @@ pub(super) async fn install<C: GenericClient + Caller>(
         }
         Layer::Unwanted => return Ok(()),
         Layer::Ours
-            if !report.installed_functions && history.checksum_of(PGMQ_VERSION) == Some(&functions) =>
+            if !report.installed_functions && history.checksum_of(PGMQ_VERSION) == Some(&PGMQ_CHECKSUM) =>
         {
             return Ok(());
         }
@@ -77,5 +76,5 @@ pub(super) async fn install_files<C: GenericClient + Caller>(client: &C) -> Resu
         functions::install(client, file).await?;
     }
     run_file(client, "pgmq", &functions::pgmq_closing_sql()).await?;
-    record(client, PGMQ_VERSION, "pgmq", &checksum(sql::PGMQ)).await
+    record(client, PGMQ_VERSION, "pgmq", &PGMQ_CHECKSUM).await
 }

@@ -4,8 +4,8 @@
 
 use std::sync::LazyLock;
 
-use super::file::{checksum, hex_digest};
-use crate::sql::{self, MIGRATIONS};
+use super::file::{FUNCTIONS_CHECKSUM, PGMQ_CHECKSUM, checksum, hex_digest};
+use crate::sql::MIGRATIONS;
 
 const RECORDED: &str = include_str!("../../sql/revisions.txt");
 
@@ -19,8 +19,9 @@ pub(super) fn oldest_supported() -> i32 {
 
 /// The checksum of all SQL that this program installs.
 fn sql_checksum() -> String {
-    let sets = MIGRATIONS.iter().map(|migration| migration.files).chain([sql::FUNCTIONS, sql::PGMQ]);
-    let checksums: Vec<String> = sets.map(checksum).collect();
+    let migrations = MIGRATIONS.iter().map(|migration| checksum(migration.files));
+    let checksums: Vec<String> =
+        migrations.chain([FUNCTIONS_CHECKSUM.clone(), PGMQ_CHECKSUM.clone()]).collect();
     hex_digest(&checksums.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
