@@ -5,8 +5,8 @@ use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
 use super::dumps::{
-    Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_9, FORMAT_10, FORMATS, RELEASE_0_2_0,
-    restore,
+    Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_8, FORMAT_9, FORMAT_10, FORMATS,
+    RELEASE_0_2_0, restore,
 };
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
@@ -57,12 +57,13 @@ async fn values(client: &Client, sql: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn stored_rows_are_intact_after_the_migration() {
+async fn stored_rows_and_their_keys_are_intact_after_the_migration() {
     for dump in FORMATS {
-        let (_db, _client, report) = opened_from(dump).await;
+        let (_db, client, report) = opened_from(dump).await;
 
         assert!(report.recorded.is_empty(), "{report:?}");
         assert_eq!(report.remarks, Vec::<String>::new());
+        check_keys_of_orders(&client).await;
     }
 }
 
@@ -380,8 +381,7 @@ async fn migrated_tables_equal_those_of_a_new_database() {
     );
     for dump in FORMATS {
         let (_db, client, _) = opened_from(dump).await;
-        let new = TestDb::empty().await;
-        Vtq::connect(new.url()).await.unwrap().migrate().await.unwrap();
+        let new = TestDb::new().await;
         let new = new.client().await;
         if values(&client, "SELECT nspname::text FROM pg_namespace").await.contains(&"pgmq".to_owned()) {
             new.batch_execute(&Vtq::pgmq_sql()).await.unwrap();
@@ -406,7 +406,7 @@ async fn migrated_tables_equal_those_of_a_new_database() {
 /// A call that began before the upgrade finds the functions that it needs. A driver infers the same types as before.
 #[tokio::test]
 async fn functions_of_earlier_releases_are_neither_dropped_nor_overloaded() {
-    for dump in [FORMAT_3, RELEASE_0_2_0] {
+    for dump in [FORMAT_3, RELEASE_0_2_0, FORMAT_8] {
         check_functions_of(dump).await;
     }
 }
@@ -447,16 +447,6 @@ async fn check_keys_of_orders(client: &Client) {
         WHERE a AND r.message ? 'g'";
     for expected in ["1", "2", "3"] {
         assert_eq!(values(client, work).await, [expected]);
-    }
-}
-
-#[tokio::test]
-#[cfg(feature = "all-tests")]
-async fn groups_keep_their_order_and_unique_keys_stay_taken() {
-    for dump in FORMATS {
-        let (_db, client, _) = opened_from(dump).await;
-
-        check_keys_of_orders(&client).await;
     }
 }
 
