@@ -359,7 +359,8 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     WITH part AS MATERIALIZED (
-        SELECT r.position, r.queue, r.role, may.sends, may.settles, has_table_privilege(r.role, r.live, 'UPDATE') AS updates
+        SELECT r.position, r.queue, r.role, may.sends, may.settles, has_table_privilege(r.role, r.live, 'UPDATE') AS updates,
+            has_table_privilege(r.role, to_regclass(format('vtq.%I', r.queue || '_dlq')), 'INSERT') AS dead_letters
         FROM (
             SELECT DISTINCT n.position, n.queue, pg_get_userbyid(a.grantee) AS role, c.oid AS live
             FROM unnest($1) WITH ORDINALITY AS n (queue, position)
@@ -405,7 +406,9 @@ AS $$
         CROSS JOIN LATERAL (
             SELECT u.purpose, string_agg(g.statement, ' ') FILTER (WHERE NOT g.is_there) AS remedy
             FROM unnest(CASE
-                WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'::text[]
+                -- The grant send_unique may be complete, but it does not explain a privilege on dead letters.
+                WHEN p.sends AND p.settles AND p.dead_letters THEN '{work,operate}'::text[]
+                WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'
                 WHEN p.settles THEN '{work}'
                 WHEN p.sends THEN '{send}'
                 WHEN p.updates THEN '{signal,read}'

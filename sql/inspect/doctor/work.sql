@@ -163,12 +163,12 @@ BEGIN
             (
                 5, cardinality(with_vtq_worker) > 0, 'schedule.no_fire_grant',
                 o.overdue || '. Its queue has no vtq worker, and SQL workers do not send schedules',
-                format('Allow the role of a worker of another queue to send it, and restart that worker: vtq grant ROLE --to fire --queue %s', s.queue)
+                format('Start the worker of queue %1$s. If it is a SQL worker, allow the role of a worker of another queue to send the schedule, and restart that worker: vtq grant ROLE --to fire --queue %1$s', s.queue)
             ),
             (
                 6, true, 'schedule.no_worker',
                 o.overdue || '. No vtq worker is running, and SQL workers do not send schedules',
-                'Start a worker as the owner of the queues. An empty queue is enough: vtq queue create scheduler && vtq start --queues scheduler --exec true'
+                format('Start the worker of queue %s. If it is a SQL worker, also start a vtq worker as the owner of the queues. An empty queue is enough: vtq queue create scheduler && vtq start --queues scheduler --exec true', s.queue)
             )
         ) AS c (position, applies, code, says, remedy)
         WHERE c.applies
