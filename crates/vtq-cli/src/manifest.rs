@@ -1,6 +1,7 @@
 //! The manifest: the queues, job kinds, subscriptions and schedules that an application declares in a language package.
 
 mod jobs;
+mod taken_over;
 mod undeclared;
 
 use std::time::Duration;
@@ -185,6 +186,17 @@ impl Manifest {
             vtq.schedule_add(schedule).await.with_context(|| format!("schedule `{name}`"))?;
         }
         Ok(())
+    }
+
+    /// Adds or updates the schedules, and describes those that may have belonged to another application.
+    pub(crate) async fn apply_and_report_schedules(&self, vtq: &Vtq) -> anyhow::Result<Vec<String>> {
+        if self.schedules.is_empty() {
+            return Ok(Vec::new());
+        }
+        let before = taken_over::queues(vtq).await?;
+        self.apply_schedules(vtq).await?;
+        let after = taken_over::queues(vtq).await?;
+        Ok(taken_over::report(&before, &after, |queue| self.named_queues().any(|entry| entry.name == queue)))
     }
 
     /// Fails if no send could use the options of a job. Call it after [`apply_queues`](Self::apply_queues).

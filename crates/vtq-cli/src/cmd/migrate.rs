@@ -46,9 +46,10 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
     if let Some(manifest) = manifest {
         manifest.apply_queues(&vtq).await?;
         manifest.apply_subscriptions(&vtq).await?;
-        manifest.apply_schedules(&vtq).await?;
+        let remark = |sentence: &String| output.remark(&clean(sentence));
+        manifest.apply_and_report_schedules(&vtq).await?.iter().for_each(remark);
         manifest.check_jobs(&vtq).await?;
-        manifest.undeclared(&vtq).await?.iter().for_each(|sentence| output.remark(&clean(sentence)));
+        manifest.undeclared(&vtq).await?.iter().for_each(remark);
     }
     let mut steps = Vec::new();
     for (migrations, what) in [(&report.recorded, "found and recorded again"), (&report.applied, "applied")] {

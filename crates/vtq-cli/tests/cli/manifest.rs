@@ -41,6 +41,23 @@ async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
 }
 
 #[tokio::test]
+async fn schedule_that_is_taken_from_another_application_is_reported() {
+    let cli = Cli::with_queues(&[]).await;
+    let manifest = |queue: &str, other: &str| {
+        let schedule =
+            json!({"name": "nightly", "cron": "@daily", "queue": queue, "kind": "k", "payload": "1"});
+        json!({"protocol": 2, "queues": [{"name": queue}, {"name": other}], "schedules": [schedule]})
+    };
+
+    assert_eq!(migrate(&cli, &manifest("reports", "mails"), 0), "");
+    assert_eq!(migrate(&cli, &manifest("mails", "reports"), 0), "", "both queues are the application's");
+    let report = migrate(&cli, &manifest("invoices", "refunds"), 0);
+
+    assert!(report.contains("`nightly` now sends to queue `invoices`, and no longer to `mails`"), "{report}");
+    assert_eq!(migrate(&cli, &manifest("invoices", "refunds"), 0), "");
+}
+
+#[tokio::test]
 async fn job_options_that_no_send_can_use_fail_the_migration() {
     let cli = Cli::with_queues(&[]).await;
     let manifest = |options: Value| {
