@@ -397,3 +397,26 @@ async fn deferral_with_has_failed_records_its_error_and_uses_no_attempt() {
         assert_eq!(world.count(rows).await, 1, "{rows}");
     }
 }
+
+#[tokio::test]
+async fn kind_that_the_manifest_lacks_is_unknown_only_if_the_process_does_not_find_it() {
+    let world = World::new().await;
+    world.send_with("1", Some(r#"{"vtq_kind": "found"}"#)).await;
+    let mut manifest = manifest();
+    manifest["worker"] = json!({"finds_kinds": true});
+    let mut package = Package::spawn(world.command(&["--socket-fd", "0", "--queues", "q"]), &manifest).await;
+    let busy = json!({"class": "Busy", "message": "try later"});
+
+    for result in [
+        json!({"outcome": "defer", "delay": 0, "error": busy, "has_failed": true}),
+        json!({"outcome": "retry", "error": {"class": "UnknownKind", "message": "no such class"}}),
+    ] {
+        let job = package.expect_later("job").await;
+        package.reply(&job, result).await;
+    }
+
+    let deferrals = "vtq.q_attempts WHERE outcome = 'deferred'";
+    wait_for_row(&world, &format!("{deferrals} AND read_ct = 2 AND error_code = 'vtq_unknown_kind'")).await;
+    let found = format!("{deferrals} AND read_ct = 1 AND error_class = 'Busy' AND error_code IS NULL");
+    assert_eq!(world.count(&found).await, 1);
+}

@@ -108,20 +108,22 @@ impl Pool {
         });
         // The call keeps the process from here on, but only until it is stuck.
         drop(kept);
-        let Some(Dispatched { attempt, sent, mut unknown }) = sent else {
+        let Some(Dispatched { attempt, sent, unknown }) = sent else {
             return released("no handler process is ready");
         };
-        if let Some(unknown) = &mut unknown {
-            // A future with a database call is large, and every attempt would otherwise copy it.
-            unknown.outcome = Box::pin(context.excuse_suspensions(unknown.outcome.clone())).await;
-        }
         let Some(sent) = sent else {
             self.remote.report_outcome(attempt, context, None).await;
-            return unknown.unwrap_or_else(|| released("no handler process is ready"));
+            return match unknown {
+                Some(unknown) => without_handler(unknown, context).await,
+                None => released("no handler process is ready"),
+            };
         };
         let ended = self.follow(Run { sent, is_reported: false }, attempt, context).await;
         let is_unknown = matches!(&ended.outcome, Outcome::Failed(failure) if failure.error_class() == Some("UnknownKind"));
-        unknown.filter(|_| is_unknown).unwrap_or(ended)
+        match unknown.filter(|_| is_unknown) {
+            Some(unknown) => without_handler(unknown, context).await,
+            None => ended,
+        }
     }
 
     /// Returns where a message runs, with the link that keeps a suspect's process. Returns `None` if it is not to run.
@@ -317,6 +319,13 @@ fn unknown_kind(message: &Message, outcome: Outcome) -> RunResult {
         _ => None,
     };
     RunResult { warning, ..RunResult::other("unknown kind", outcome) }
+}
+
+/// Marks a delivery as one without a handler. A kind that the manifest lacks is not enough, because a process may find it.
+async fn without_handler(unknown: RunResult, context: &Context) -> RunResult {
+    // A future with a database call is large, and every attempt would otherwise copy it.
+    let outcome = Box::pin(context.excuse_suspensions(unknown.outcome)).await;
+    RunResult { outcome, ..unknown }
 }
 
 /// The result of passing a message to a process.
