@@ -360,7 +360,10 @@ SET search_path = pg_catalog
 AS $$
     WITH part AS MATERIALIZED (
         SELECT r.position, r.queue, r.role, may.sends, may.settles, has_table_privilege(r.role, r.live, 'UPDATE') AS updates,
-            has_table_privilege(r.role, to_regclass(format('vtq.%I', r.queue || '_dlq')), 'INSERT') AS dead_letters
+            has_table_privilege(r.role, to_regclass(format('vtq.%I', r.queue || '_dlq')), 'INSERT') AND EXISTS (
+                SELECT FROM vtq._queue AS q CROSS JOIN LATERAL vtq._notice_queues(q.options) AS n
+                WHERE q.queue = r.queue AND NOT has_table_privilege(r.role, to_regclass(format('vtq.%I', n.to_queue)), 'INSERT')
+            ) AS loses_notices
         FROM (
             SELECT DISTINCT n.position, n.queue, pg_get_userbyid(a.grantee) AS role, c.oid AS live
             FROM unnest($1) WITH ORDINALITY AS n (queue, position)
@@ -406,8 +409,8 @@ AS $$
         CROSS JOIN LATERAL (
             SELECT u.purpose, string_agg(g.statement, ' ') FILTER (WHERE NOT g.is_there) AS remedy
             FROM unnest(CASE
-                -- The grant send_unique may be complete, but it does not explain a privilege on dead letters.
-                WHEN p.sends AND p.settles AND p.dead_letters THEN '{work,operate}'::text[]
+                -- The grant send_unique may be complete, but it has no privileges for notices.
+                WHEN p.sends AND p.settles AND p.loses_notices THEN '{work,operate}'::text[]
                 WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'
                 WHEN p.settles THEN '{work}'
                 WHEN p.sends THEN '{send}'

@@ -62,6 +62,19 @@ async fn role_from_before_on_dead_gets_the_grants_for_notices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sender_with_privileges_on_all_tables_is_not_taken_for_a_worker() {
+    let site = Site::new("{}").await;
+    let (role, _) = site.role().await;
+
+    site.sql(&format!(
+        "SELECT vtq.grant('q', '{role}', 'send_unique'); GRANT ALL ON ALL TABLES IN SCHEMA vtq TO {role}"
+    ))
+    .await;
+
+    site.wait(&site.url, "role.missing_queue_grants", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rows_that_a_policy_hides_are_not_reported_as_fine() {
     let site = Site::new("{}").await;
     let (role, url) = site.role().await;
