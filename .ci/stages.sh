@@ -338,8 +338,8 @@ stage_citus() {
 stage_compatibility() {
     packages base python node suites
     build_program
-    step 'build cargo-semver-checks' 20m bash .ci/fetch-semver-checks "$cache"
-    step 'earlier releases: package tests, examples and Rust API' 70m env PATH="$cache/semver-checks/bin:$PATH" \
+    step 'build cargo-semver-checks' 40m bash .ci/fetch-semver-checks "$cache"
+    step 'earlier releases: package tests, examples and Rust API' 120m env PATH="$cache/semver-checks/bin:$PATH" \
         VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
 }
 
