@@ -83,18 +83,24 @@ impl Cluster {
             group: cluster.watchdog.group(),
         }
         .run(&cluster.password, LOCALE)?;
+        cluster.start_on_free_port()?;
+        Ok(cluster)
+    }
+
+    /// Starts a new cluster. Another process can take a free port before the server binds it.
+    pub(crate) fn start_on_free_port(&mut self) -> Result<(), Error> {
         for tries in 1.. {
-            cluster.port = free_port()?;
-            match cluster.launch() {
-                Err(_) if tries < PORT_TRIES && cluster.log_tail(20).contains("could not bind") => continue,
+            self.port = free_port()?;
+            match self.launch() {
+                Err(_) if tries < PORT_TRIES && self.log_tail(20).contains("could not bind") => continue,
                 Err(error) => return Err(error),
                 Ok(()) => break,
             }
         }
-        Ok(cluster)
+        Ok(())
     }
 
-    /// Creates a stopped cluster with the same configuration, a new port and an empty folder.
+    /// Creates a stopped cluster with the same configuration, an empty folder and no port yet.
     pub(crate) fn sibling(&self) -> Result<Self, Error> {
         let folder = Folder::create(self.folder.path().parent(), &self.account)?;
         Ok(Self {
@@ -105,7 +111,7 @@ impl Cluster {
             binaries: self.binaries.clone(),
             settings: self.settings.clone(),
             password: self.password.clone(),
-            port: free_port()?,
+            port: 0,
         })
     }
 

@@ -20,7 +20,7 @@ impl Cluster {
         let copied = self.copy();
         self.start_again()?;
         let mut standby = copied?;
-        standby.start_again()?;
+        standby.start_on_free_port()?;
         Ok(standby)
     }
 

@@ -132,6 +132,18 @@ async fn a_standby_follows_and_can_be_promoted() {
     assert_eq!(standby.promote().unwrap_err().to_string(), "this cluster is not a standby");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_standby_of_a_killed_server_starts_on_its_own_port() {
+    let mut primary = Cluster::builder().fetch_if_missing().start().unwrap();
+    primary.kill().unwrap();
+
+    let standby = primary.standby().unwrap();
+
+    let reader = connect(&standby.url()).await.unwrap();
+    assert_eq!(show(&reader, "SELECT pg_is_in_recovery()::text").await, "true");
+    assert_ne!(standby.port(), primary.port());
+}
+
 #[test]
 fn server_that_does_not_start_reports_the_cause() {
     let base = base();
