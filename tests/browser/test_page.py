@@ -40,10 +40,19 @@ def test_overview_shows_the_counts_of_the_database(demo, browse):
     cells = [number(cell) for cell in page.locator("#queues tbody tr td.n").all_inner_texts()[:6]]
     shown = demo.ask("SELECT ready, in_flight, waiting, delayed, retrying, dead FROM vtq.metrics('demo', true)")
     assert cells == [int(part) for part in shown.split("|")]
+    # The page refreshes itself, so the chart and the text are read in one step.
+    minutes, bracket, lead = page.evaluate("""() => [
+        document.querySelector(".chart").dataset.minutes,
+        ["x1", "x2"].map((end) => parseFloat(document.querySelector(".chart .mark line").getAttribute(end))),
+        document.querySelector(".lead").textContent,
+    ]""")
     failed = demo.ask("SELECT sum(retried), sum(died) FROM vtq.failures()").split("|")
-    assert re.search(rf"{failed[1]} messages (were )?dead-lettered", page.text_content(".lead"))
-    drawn = [minute.split(",") for minute in page.get_attribute(".chart", "data-minutes").split()]
+    drawn = [minute.split(",") for minute in minutes.split()]
     assert [sum(int(minute[part]) for minute in drawn) for part in (0, 1)] == [int(part) for part in failed]
+    # The demo may cross into another minute. With only a few failures, that minute is not part of the outage.
+    first, end = (round(percent * len(drawn) / 100) for percent in bracket)
+    died = sum(int(minute[1]) for minute in drawn[first:end])
+    assert re.search(rf"\b{died} messages (were )?dead-lettered", lead)
 
 
 def test_queue_page_shows_its_workers_and_settings(demo, browse):
