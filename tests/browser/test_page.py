@@ -18,6 +18,8 @@ WIDTHS = [1440, 900, 390]
 THEMES = ["light", "dark"]
 # What was before midnight has its weekday.
 WHEN = r"(?:[A-Z][a-z]{2} )?\d\d:\d\d"
+# A crash in the demo can interrupt another message's last attempt. That dead letter keeps the error class, but has another cause.
+EXHAUSTED_BY_503 = '{"error_class": "TrackerUnavailable", "reason": "attempts_exhausted"}'
 
 
 def number(text):
@@ -86,7 +88,7 @@ def test_causes_match_the_database(demo, browse):
 
 
 def test_message_page_shows_the_history_and_the_payload_on_request(demo, browse):
-    letter = demo.ask("SELECT msg_id FROM vtq.dlq_find('demo', '{\"error_class\": \"TrackerUnavailable\"}') LIMIT 1")
+    letter = demo.ask(f"SELECT msg_id FROM vtq.dlq_find('demo', '{EXHAUSTED_BY_503}') LIMIT 1")
     page = browse(with_token(demo, f"/q/demo/{letter}"))
 
     assert re.fullmatch(rf"TrackerUnavailable: demo/{letter} was dead-lettered at {WHEN}, after four attempts\.", page.inner_text("h1"))
@@ -101,12 +103,12 @@ def test_message_page_shows_the_history_and_the_payload_on_request(demo, browse)
 
 def test_retry_tests_five_dead_letters_first(demo, browse):
     """The demo's tracker is back, and its worker goes on: what died of 503 is done, what was refused is refused again."""
-    dead = int(demo.ask("SELECT vtq.dlq_count('demo', '{\"error_class\": \"TrackerUnavailable\"}')"))
+    dead = int(demo.ask(f"SELECT vtq.dlq_count('demo', '{EXHAUSTED_BY_503}')"))
     page = browse(with_token(demo, "/q/demo/dead"))
     page.click("a:has-text('tracker returned 503')")
     page.click("button[value=try]:has-text('Retry')")
     page.wait_for_selector("h1:has-text('completed'), h3:has-text('completed')", timeout=30_000)
-    assert int(demo.ask("SELECT vtq.dlq_count('demo', '{\"error_class\": \"TrackerUnavailable\"}')")) == max(0, dead - 5)
+    assert int(demo.ask(f"SELECT vtq.dlq_count('demo', '{EXHAUSTED_BY_503}')")) == max(0, dead - 5)
 
     page.click("a:has-text('HTTP 422')")
     page.click("button[value=try]:has-text('Retry')")

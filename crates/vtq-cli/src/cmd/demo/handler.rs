@@ -1,6 +1,7 @@
 //! The demo's handler, and the process that it runs in.
 //!
-//! The outcome of a message depends only on its id, so that the demo is repeatable.
+//! A message's role depends only on its id. A crash also interrupts the worker's other messages, so the reason of a
+//! dead letter can differ between runs.
 
 use std::io::Read;
 use std::time::Duration;
