@@ -33,9 +33,10 @@ SELECT vtq.send('invoices', to_jsonb(n), group_key => 'acme') FROM generate_seri
 
 -- The workers, and what they have reported.
 INSERT INTO vtq._worker (worker_id, host, pid, version, queues, started_at, heartbeat_at, last_claim_at, in_flight, wake_up)
-SELECT queue || ':1:ed28b467', queue, 1, '0.5.0', ARRAY[queue], now() - interval '3 days', now() + interval '1 h',
+SELECT queue || ':1:ed28b467', queue, 1, vtq_version, ARRAY[queue], now() - interval '3 days', now() + interval '1 h',
     now() + interval '1 h', in_flight, 'listening'
-FROM load;
+FROM load, vtq._migration
+WHERE version = 0;
 SELECT vtq._add_stats(
     jsonb_agg(jsonb_build_object(
         'queue', queue,

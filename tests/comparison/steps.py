@@ -1,6 +1,7 @@
 """Runs the cases of tests/steps/released.json on the packages of earlier releases.
 
-Usage: steps.py PROGRAM_OF_0.4.0 PROGRAM_OF_0.3.0 PROGRAM_OF_0.2.0. VTQ is the program of the work tree.
+Usage: steps.py PROGRAM_OF_0.5.0 PROGRAM_OF_0.4.0 PROGRAM_OF_0.3.0 PROGRAM_OF_0.2.0.
+VTQ is the program of the work tree.
 """
 
 import itertools
@@ -95,10 +96,12 @@ def differences(builds: list[Build], language: str, directory: Path) -> list[str
 def main() -> int:
     has_failed = False
     with tempfile.TemporaryDirectory() as folder, stage.database() as server:
-        programs = {"current": stage.VTQ, "0.4.0": sys.argv[1], "0.3.0": sys.argv[2], "0.2.0": sys.argv[3]}
-        current, previous, older, oldest = (install(name, program, Path(folder)) for name, program in programs.items())
+        programs = zip(["current", "0.5.0", "0.4.0", "0.3.0", "0.2.0"], [stage.VTQ, *sys.argv[1:]], strict=True)
+        current, latest, previous, older, oldest = (install(name, program, Path(folder)) for name, program in programs)
         fleets = [
-            [previous],
+            [latest],
+            [latest, current],
+            [current, latest],
             [previous, current],
             [current, previous],
             [older, current],
@@ -106,9 +109,10 @@ def main() -> int:
             [current, oldest, previous, older],
             [previous, oldest, current, older],
             [oldest, current, older, previous],
+            [latest, oldest, current, older, previous],
         ]
         for number, (builds, language) in enumerate(itertools.product(fleets, WORKERS)):
-            server.new_database(f"fleet_{number}", (current if current in builds else previous).program)
+            server.new_database(f"fleet_{number}", (current if current in builds else latest).program)
             found = differences(builds, language, Path(folder))
             print(f"{language} on {', '.join(build.name for build in builds)}:", *found or ["ok"], sep="\n  ")
             has_failed |= bool(found)
