@@ -50,11 +50,7 @@ def regressions(application: Application, previous: Counts, current: Counts) -> 
         allowed = int(kind == "crash" and not application.is_pipe)
         if any(now > before + allowed for now, before in zip(starts, earlier, strict=False)):
             yield f"the {kind} jobs started {starts} times instead of {earlier}"
-    # A process that has continued without its port may be replaced once.
-    limit = previous.imports + current.conflicts
-    long_starts = current.starts.get("long", [])
-    # Release 0.4.0 reruns the jobs of a killed worker one at a time. Running them together needs a --pipe process for each.
-    if application.is_pipe and min(long_starts, default=0) > 1:
-        limit += len(long_starts) - 1
+    # A process that has continued without its port may be replaced once. The release's imports include its own replacements.
+    limit = previous.imports + max(current.conflicts - previous.conflicts, 0)
     if current.imports > limit:
         yield f"{current.imports} imports, but at most {limit} are allowed"
