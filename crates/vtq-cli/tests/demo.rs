@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// A temporary directory of its own, in which nothing may remain.
 struct Temporary(PathBuf);
@@ -95,8 +95,10 @@ fn totals_are_consistent_and_no_files_remain() {
     assert_eq!(sum(outcomes.iter().map(|outcome| &outcome["messages"])), 77, "{story:#}");
     let reasons = story["dead_by_reason"].as_object().unwrap();
     assert_eq!(sum(reasons.values()), count("dead"), "{story:#}");
-    for reason in ["attempts_exhausted", "permanent_failure", "worker_died"] {
-        assert!(reasons.contains_key(reason), "no message is dead for {reason}: {story:#}");
+    let expected = json!({"attempts_exhausted": 3, "permanent_failure": 3, "worker_died": 1});
+    assert_eq!(story["dead_by_reason"], expected, "{story:#}");
+    for how in ["first_delivery", "after_failing", "after_given_back", "after_worker_died"] {
+        assert!(outcomes.iter().any(|outcome| outcome["how"] == how), "none {how}: {story:#}");
     }
     let deliveries = story["deliveries"].as_array().unwrap();
     for outcome in ["done", "failed", "deferred", "permanent", "abandoned"] {

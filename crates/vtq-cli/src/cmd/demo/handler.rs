@@ -1,7 +1,7 @@
 //! The demo's handler, and the process that it runs in.
 //!
-//! A message's role depends only on its id. A crash also interrupts the worker's other messages, so the reason of a
-//! dead letter can differ between runs.
+//! A message's role depends only on its id. A crash also interrupts the worker's other messages. The first crash comes
+//! before any last attempt, and the others come after the rest of the work, so each run of the sample has every outcome.
 
 use std::io::Read;
 use std::time::Duration;
@@ -12,11 +12,13 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use vtq::admin::Exact;
 use vtq::worker::{Capsule, Outcome, handler_fn};
-use vtq::{Failure, Message, MessageId, Worker};
+use vtq::{Failure, Message, MessageId, Queue, Worker};
 
 use super::database::QUEUE;
+use super::watch::POLL_INTERVAL;
 use crate::args::Global;
 use crate::exit::Exit;
+use crate::support::metrics::live_count;
 
 /// The worker's concurrency.
 pub(super) const SLOTS: u32 = 5;
@@ -24,13 +26,16 @@ pub(super) const SLOTS: u32 = 5;
 /// The message that kills its worker on its first delivery.
 const KILLS_ONCE: MessageId = 7;
 
-/// The message that always kills its worker is this far from the last id, so that it delays only a few others.
+/// The message that always kills its worker is this far from the last id, so that the first crash does not interrupt it.
 const KILLER_FROM_END: MessageId = 3;
 
 /// A crash counts as an attempt only after a heartbeat has reported the run as started. So heartbeats are frequent, and
 /// the handler waits for a few before it kills its process.
 const HEARTBEAT: Duration = Duration::from_millis(100);
 const BEFORE_THE_KILL: Duration = Duration::from_millis(250);
+
+/// The longest wait for the other messages. One that must run in isolation cannot start until the wait has ended.
+const MAX_WAIT_FOR_OTHERS: Duration = Duration::from_secs(20);
 
 /// The handler's behaviour for a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,9 +71,10 @@ impl Role {
 /// Runs a worker until standard input is closed, which happens when the demo finishes or is killed.
 pub(super) async fn work(global: &Global, pace: Duration) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
+    let queue = vtq.queue(QUEUE)?;
     // All messages are sent before the first worker starts, so every worker sees the same last message.
-    let sent = vtq.queue(QUEUE)?.metrics(Exact::No).await?.sent_total.unwrap_or_default();
-    let handler = handler_fn(move |message, _| handle(message, sent.cast_signed(), pace));
+    let sent = queue.metrics(Exact::No).await?.sent_total.unwrap_or_default();
+    let handler = handler_fn(move |message, _| handle(queue.clone(), message, sent.cast_signed(), pace));
     let capsule = Capsule::new([QUEUE], handler).concurrency(SLOTS as usize);
     let worker = Worker::builder(&vtq).capsule(capsule).heartbeat(HEARTBEAT).build()?;
     worker.run(end_of_input()).await?;
@@ -86,7 +92,7 @@ async fn end_of_input() {
     let _ = receiver.await;
 }
 
-async fn handle(message: Message, last: MessageId, pace: Duration) -> Result<Outcome, Failure> {
+async fn handle(queue: Queue, message: Message, last: MessageId, pace: Duration) -> Result<Outcome, Failure> {
     let id = message.id();
     let body: Value = message.decode()?;
     let event = body.get("event").and_then(Value::as_str).unwrap_or("message").to_owned();
@@ -106,8 +112,19 @@ async fn handle(message: Message, last: MessageId, pace: Duration) -> Result<Out
             reason: Some("tracker is busy".into()),
         }),
         Role::KillsOnce if message.lease.read_ct == 1 => die().await,
+        Role::KillsAlways if message.lease.read_ct == 1 => {
+            let _ = tokio::time::timeout(MAX_WAIT_FOR_OTHERS, wait_for_others(&queue)).await;
+            die().await
+        }
         Role::KillsAlways => die().await,
         _ => Ok(Outcome::Done),
+    }
+}
+
+/// Waits until the caller's message is the only one in the queue.
+async fn wait_for_others(queue: &Queue) {
+    while !queue.metrics(Exact::Yes).await.is_ok_and(|metrics| live_count(&metrics) <= 1) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -11,7 +11,7 @@ use super::progress::Progress;
 use super::supervisor::Supervisor;
 use crate::support::metrics::live_count;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The demo fails after this long without progress. Its leases and backoffs are much shorter.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
