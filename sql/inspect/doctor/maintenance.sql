@@ -196,21 +196,21 @@ BEGIN
 END;
 $$;
 
--- vtq._doctor_lock_table: reports a database whose dump needs more locks than the server's lock table is sized for.
+-- vtq._doctor_lock_table: reports a database whose dump nearly fills the server's lock table.
 --   returns  as vtq._diagnose
--- pg_dump locks every table and sequence. The lock table can grow into spare shared memory, by a third or more. So the
--- finding is a note when the table's nominal size is reached, and a warning at a quarter above it.
+-- pg_dump locks every table and sequence. The thresholds are multiples of the lock table's nominal size. Before
+-- PostgreSQL 19, the table can grow into spare shared memory, by a third or more. Since then, its size is fixed.
 CREATE OR REPLACE FUNCTION vtq._doctor_lock_table()
 RETURNS TABLE (code text, severity text, object text, says text, remedy text)
 LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT 'setting.lock_table', CASE WHEN d.lock_ct > 1.25 * t.size THEN 'warning' ELSE 'note' END,
+    SELECT 'setting.lock_table', CASE WHEN d.lock_ct > v.warning_above * t.size THEN 'warning' ELSE 'note' END,
         'setting max_locks_per_transaction',
         format(
-            'pg_dump needs %s locks in this database, but the server''s lock table is sized for %s. When spare shared memory runs out too, the dump fails with "out of shared memory"',
-            d.lock_ct, t.size
+            'pg_dump needs %s locks in this database, and the server''s lock table is sized for %s. When %s, the dump fails with "out of shared memory"',
+            d.lock_ct, t.size, v.failure
         ),
         format(
             CASE
@@ -233,7 +233,12 @@ AS $$
         FROM unnest('{max_connections,max_prepared_transactions,max_worker_processes,max_wal_senders}'::text[]) AS s (name)
     ) AS p
     CROSS JOIN LATERAL (SELECT current_setting('max_locks_per_transaction')::integer * p.process_ct AS size) AS t
-    WHERE d.lock_ct > t.size
+    JOIN (VALUES
+        (false, 1.0, 1.25, 'the table and the spare shared memory are full'),
+        (true, 0.75, 0.9, 'the table is full')
+    ) AS v (is_fixed, note_above, warning_above, failure)
+        ON v.is_fixed = (current_setting('server_version_num')::integer >= 190000)
+    WHERE d.lock_ct > v.note_above * t.size
 $$;
 
 -- vtq._doctor_vacuum: the tables that grow because vacuum cannot remove their dead rows, and the cause.

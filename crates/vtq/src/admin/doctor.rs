@@ -38,7 +38,7 @@ const QUEUES_PER_LIMIT: u32 = 200;
 
 /// The oldest supported PostgreSQL version, and the newest tested one.
 const OLDEST: i32 = 14;
-const NEWEST: i32 = 18;
+const NEWEST: i32 = 19;
 /// The remedy for a schema that is missing, outdated or incomplete.
 const MIGRATE: &str = "vtq migrate";
 /// The remedy for a schema that a newer vtq has installed.
@@ -299,7 +299,7 @@ mod tests {
         let severity = |major| server(major).map(|diagnosis| diagnosis.severity);
 
         assert_eq!(severity(13), Some(Severity::Error));
-        assert_eq!([14, 18].map(severity), [None, None]);
-        assert_eq!(severity(19), Some(Severity::Note));
+        assert_eq!([14, 19].map(severity), [None, None]);
+        assert_eq!(severity(20), Some(Severity::Note));
     }
 }
