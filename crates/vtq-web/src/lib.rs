@@ -42,6 +42,7 @@ pub use crate::rights::Rights;
 
 use crate::auth::{Auth, AuthOptions, TrustedProxy};
 use crate::guard::Guard;
+use crate::search::TimeLimits;
 use crate::shutdown::Shutdown;
 use crate::watch::Watch;
 
@@ -53,6 +54,7 @@ pub struct Page {
     auth: AuthOptions,
     worker: Option<WorkerHealth>,
     path_prefix: Option<PathPrefix>,
+    search_limits: TimeLimits,
 }
 
 impl Page {
@@ -64,6 +66,7 @@ impl Page {
             auth: AuthOptions::default(),
             worker: None,
             path_prefix: None,
+            search_limits: TimeLimits::default(),
         }
     }
 
@@ -136,6 +139,14 @@ impl Page {
         self
     }
 
+    /// Replaces the time limits of searches, so that a test does not depend on the machine's speed. This method is private.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn _search_time_limit(mut self, limit: Duration) -> Self {
+        self.search_limits = TimeLimits { total: limit, value: limit };
+        self
+    }
+
     /// Builds the router. It can be merged with other routes. To nest it under a path, also set [`Self::path_prefix`].
     ///
     /// If the web UI allows changes, a background task advances paced redrives until the router is dropped.
@@ -154,12 +165,13 @@ impl Page {
     }
 
     fn build(self, shutdown: Shutdown) -> Router {
-        let watch = Arc::new(Watch::new(self.vtq.clone(), self.worker));
+        let mut watch = Watch::new(self.vtq.clone(), self.worker);
+        watch.search_limits = self.search_limits;
         if self.auth.allows_changes() {
             watch.redrives.start(&self.vtq);
         }
         let auth = Arc::new(Auth::new(self.vtq, self.auth, shutdown.tasks.clone()));
-        let routes = routes::router(watch, Arc::new(self.guard), auth, shutdown.clone());
+        let routes = routes::router(Arc::new(watch), Arc::new(self.guard), auth, shutdown.clone());
         proxy::router(routes, self.path_prefix)
             .layer(middleware::from_fn_with_state(shutdown, shutdown::run_to_completion))
             .layer(middleware::map_request(unread_body::discard_later))

@@ -77,7 +77,7 @@ impl Site {
         let vtq = ConnectOptions::from_url(db.url()).unwrap().connect().await.unwrap();
         let queue = vtq.queue("shop").unwrap();
         queue.create(&QueueOptions::new().max_attempts(1)).await.unwrap();
-        let page = configure(Page::new(&vtq)).router();
+        let page = configure(Page::new(&vtq)._search_time_limit(Duration::from_secs(20))).router();
         Self { db, vtq, queue, page }
     }
 

@@ -1,6 +1,7 @@
 //! Serves the web UI for `vtq serve`, `vtq start --http`, `vtq dev` and `vtq demo`.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use anyhow::Context;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -10,6 +11,10 @@ use vtq::worker::WorkerHealth;
 use vtq_web::{Page, Rights};
 
 use crate::args::serve::{PageArgs, Right};
+use crate::environment;
+
+/// The private variable with which tests replace the time limits of searches.
+const SEARCH_TIME_LIMIT: &str = "_VTQ_SEARCH_TIME_LIMIT_SECONDS";
 
 /// The web UI with its bound socket.
 pub(crate) struct WebServer {
@@ -66,6 +71,12 @@ impl WebServer {
         }
         if let Some(retention) = args.audit_retention {
             page = page.audit_retention(retention);
+        }
+        if let Some(text) = environment::variable(SEARCH_TIME_LIMIT) {
+            let seconds = text
+                .parse()
+                .with_context(|| format!("{SEARCH_TIME_LIMIT} is {text:?}, but must be a whole number"))?;
+            page = page._search_time_limit(Duration::from_secs(seconds));
         }
         Ok(Self { listener, page, address, link })
     }

@@ -45,7 +45,7 @@ impl Site {
             vtq.queue(name).unwrap().create(&QueueOptions::new()).await.unwrap();
         }
         let admin = vtq.create_token("admin", Scope::ALL, None).await.unwrap();
-        let router = configure(Page::new(&vtq)).router();
+        let router = configure(Page::new(&vtq)._search_time_limit(Duration::from_secs(20))).router();
         Self { db, queue: vtq.queue("orders").unwrap(), vtq, router, admin }
     }
 

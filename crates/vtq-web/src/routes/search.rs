@@ -21,8 +21,7 @@ use crate::view::search::{self, PageData};
 use crate::watch::Watch;
 use crate::words::capitalize;
 
-/// The time limit of a search for a value, and the one that the visitor can ask for.
-const TIME_LIMIT: Duration = Duration::from_millis(700);
+/// The time limit of a search for a value, if the visitor asks for a longer one.
 const LONG_TIME_LIMIT: Duration = Duration::from_secs(20);
 const MAX_VALUE_MATCHES: u16 = 50;
 
@@ -116,7 +115,7 @@ async fn find_value(
         queues.push(QueueName::new(name)?);
     }
     let is_longer = params.get("longer").is_some();
-    let time_limit = if is_longer { LONG_TIME_LIMIT } else { TIME_LIMIT };
+    let time_limit = if is_longer { LONG_TIME_LIMIT } else { watch.search_limits.value };
     let result = watch.vtq.search(text, &queues, MAX_VALUE_MATCHES, time_limit).await?;
     let longer_limit = (!is_longer).then_some(LONG_TIME_LIMIT);
     Ok(Found {
@@ -150,9 +149,10 @@ async fn find(
         }
         result => result?,
     };
+    let max_wait = watch.search_limits.total.saturating_sub(began.elapsed());
     matches.total = match after.is_none() && matches.next.is_none() {
         true => Some(Total::Exact(matches.rows.len() as u64)),
-        false => list::total(queues, &filter, !search.is_archived(), began).await,
+        false => list::total(queues, &filter, !search.is_archived(), max_wait).await,
     };
     Ok(Ok(matches))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use tokio::time::timeout;
@@ -14,8 +14,7 @@ use crate::query_error::{QueryError, is_invalid_input};
 
 /// The number of rows on a page.
 const PAGE_SIZE: u16 = 50;
-/// A page waits for the number of its matches until this long after its search began, but at least the minimum.
-const TOTAL_WAIT: Duration = Duration::from_millis(800);
+/// A page waits at least this long for the number of its matches.
 const MIN_TOTAL_WAIT: Duration = Duration::from_millis(200);
 
 /// A message or a dead letter in a list.
@@ -129,12 +128,12 @@ pub(crate) enum Total {
     Analyzed(Backlog),
 }
 
-/// Counts the matches. `is_queued` is whether they are queued messages, and `began` when the search began.
+/// Counts the matches. `is_queued` is whether they are queued messages, and `max_wait` is the rest of the time limit.
 pub(crate) async fn total(
     queues: &[Queue],
     filter: &Filter,
     is_queued: bool,
-    began: Instant,
+    max_wait: Duration,
 ) -> Option<Total> {
     let count = |queue: Queue| async move {
         match filter {
@@ -150,7 +149,7 @@ pub(crate) async fn total(
             _ => super::for_each(queues, count).await.into_iter().sum::<vtq::Result<u64>>().map(Total::Exact),
         }
     };
-    timeout(TOTAL_WAIT.saturating_sub(began.elapsed()).max(MIN_TOTAL_WAIT), total).await.ok()?.ok()
+    timeout(max_wait.max(MIN_TOTAL_WAIT), total).await.ok()?.ok()
 }
 
 /// Lists the matches after a cursor. If there are several queues, one that cannot be read does not hide the others.

@@ -32,6 +32,7 @@ use crate::mutex::lock;
 use crate::privileges::Privileges;
 use crate::query_error::QueryError;
 use crate::redrive::{Driver, filter_for};
+use crate::search::TimeLimits;
 
 /// The dead letters of one queue, grouped by cause.
 #[derive(Debug)]
@@ -104,6 +105,7 @@ pub(crate) struct Watch {
     pub(crate) jobs: jobs::Jobs,
     /// The worker in this process, if there is one.
     pub(crate) worker: Option<WorkerHealth>,
+    pub(crate) search_limits: TimeLimits,
     snapshot: Cached<Snapshot>,
     findings: Cached<Vec<Diagnosis>>,
     schedule_outcomes: Cached<Vec<ScheduleOutcome>>,
@@ -136,6 +138,7 @@ impl Watch {
             redrives: Driver::default(),
             jobs: jobs::Jobs::default(),
             worker,
+            search_limits: TimeLimits::default(),
             snapshot: Cached::default(),
             findings: Cached::with_weight(|_| 2),
             schedule_outcomes: Cached::default(),
