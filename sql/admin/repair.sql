@@ -25,6 +25,7 @@ BEGIN
         CROSS JOIN LATERAL vtq._repair_batches(gone.queue) AS r;
         RETURN QUERY SELECT format('%s: %s. Run vtq doctor', d.object, d.says) FROM vtq._doctor_members(NULL) AS d;
     END IF;
+    PERFORM vtq._keep_index_partial(NULL);
 END;
 $$;
 
@@ -201,6 +202,8 @@ BEGIN
     PERFORM vtq._confine_ids(name);
     RETURN QUERY SELECT r FROM vtq._advance_sequences(name) AS r;
     PERFORM vtq._transfer_functions(name);
+    -- This comes last, because its lock blocks sends until the transaction ends.
+    PERFORM vtq._keep_index_partial(name);
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RAISE;
 WHEN OTHERS THEN

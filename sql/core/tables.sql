@@ -119,6 +119,35 @@ BEGIN
     IF is_unlogged AND current_setting('server_version_num')::integer >= 150000 THEN
         EXECUTE format('ALTER SEQUENCE vtq.%I SET LOGGED', '_' || queue || '_seq');
     END IF;
+    PERFORM vtq._keep_index_partial(queue);
+END;
+$$;
+
+-- vtq._keep_index_partial: keeps the planner from discarding an index predicate that is always true.
+--   queue    the queue, for its index _<queue>_line; null for the index _result_expiry
+--   writes   the NOT NULL constraint of the predicate's column, if the caller owns the table. That locks the table once
+-- From PostgreSQL 19, the planner discards IS NOT NULL for a column with a valid NOT NULL constraint, and may then scan
+-- the whole index to find one message. It ignores a constraint that is NOT VALID, which still rejects every new null.
+CREATE OR REPLACE FUNCTION vtq._keep_index_partial(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    relation CONSTANT text := format('vtq.%I', coalesce(queue, '_result'));
+    column_name CONSTANT text := CASE WHEN queue IS NULL THEN 'expires_at' ELSE 'priority' END;
+BEGIN
+    IF current_setting('server_version_num')::integer < 190000 THEN
+        RETURN;
+    END IF;
+    IF EXISTS (
+        SELECT FROM pg_catalog.pg_class AS c
+        JOIN pg_catalog.pg_attribute AS a ON a.attrelid = c.oid AND a.attname = column_name
+        JOIN pg_catalog.pg_constraint AS k ON k.conrelid = c.oid AND k.conkey = ARRAY[a.attnum]
+        WHERE c.oid = to_regclass(relation) AND pg_has_role(c.relowner, 'USAGE') AND k.contype = 'n' AND k.convalidated
+    ) THEN
+        EXECUTE format('ALTER TABLE %1$s ALTER %2$I DROP NOT NULL, ADD NOT NULL %2$I NOT VALID', relation, column_name);
+    END IF;
 END;
 $$;
 

@@ -129,6 +129,7 @@ impl Vtq {
             text.push_str(&record_sql(migration.version, migration.name, &checksum(migration.files)));
         }
         text.push_str(&record_sql(FUNCTIONS_VERSION, "functions", &checksum(sql::FUNCTIONS)));
+        text.push_str(install::KEEP_INDEX_PARTIAL);
         text.push_str(&format!("\n{}\nCOMMIT;\n", functions::closing_sql()));
         text
     }

@@ -78,6 +78,9 @@ CREATE OR REPLACE TRIGGER replace_record BEFORE INSERT ON vtq._migration FOR EAC
 EXECUTE FUNCTION vtq._replace_migration_record();
 ALTER TABLE vtq._migration ENABLE REPLICA TRIGGER replace_record;";
 
+/// Adapts a shared table to the server's release, in a script that runs no repairs.
+pub(crate) const KEEP_INDEX_PARTIAL: &str = "DO $$ BEGIN PERFORM vtq._keep_index_partial(NULL); END $$;\n";
+
 /// Builds the DROP of a function, and the GRANTs that restore its privileges afterwards.
 pub(crate) const DROP_AND_GRANT: &str = "\
 SELECT format('DROP FUNCTION %s', p.oid::regprocedure), coalesce((

@@ -84,6 +84,8 @@ async fn partitions_of_several_days_keep_the_retention_and_the_statistics() {
 #[tokio::test]
 async fn payloads_use_lz4_where_the_server_has_it_unless_the_owner_chose_a_method() {
     let s = Session::with_queue("{}").await;
+    // This is the default before PostgreSQL 19.
+    s.run("SET default_toast_compression = pglz").await;
     let has_lz4 = "SELECT 'lz4' = ANY (enumvals) FROM pg_settings WHERE name = 'default_toast_compression'";
     let expected = if s.value(has_lz4).await { "l" } else { "" };
     assert_eq!(s.value::<String>(COMPRESSION).await, expected);

@@ -37,6 +37,8 @@ mod low_water;
 mod many_queues;
 #[cfg(feature = "all-tests")]
 mod merge_patch;
+#[cfg(feature = "all-tests")]
+mod partial_indexes;
 mod plans;
 #[cfg(feature = "all-tests")]
 mod predicates;

@@ -159,9 +159,13 @@ async fn calls_do_not_change_the_callers_settings() {
 #[cfg(feature = "all-tests")]
 async fn unusual_session_settings_have_no_effect() {
     let s = Session::new().await;
+    // PostgreSQL 19 has only standard strings.
+    if s.value("SELECT current_setting('server_version_num')::integer < 190000").await {
+        s.run("SET standard_conforming_strings = off; SET escape_string_warning = off").await;
+    }
     s.run(
         "SET datestyle = 'SQL, DMY'; SET intervalstyle = 'sql_standard'; SET timezone = 'Pacific/Apia';
-        SET standard_conforming_strings = off; SET escape_string_warning = off; SET extra_float_digits = -15;
+        SET extra_float_digits = -15;
         SET transform_null_equals = on; SET array_nulls = off; SET quote_all_identifiers = on;
         SET plan_cache_mode = force_generic_plan; SET enable_indexscan = off; SET enable_nestloop = off;
         SET default_transaction_isolation = 'repeatable read'",
