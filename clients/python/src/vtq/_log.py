@@ -2,7 +2,10 @@
 
 import logging
 from datetime import datetime
+from traceback import TracebackException
 from typing import Any
+
+from . import _traceback
 
 logger = logging.getLogger("vtq")
 
@@ -36,4 +39,16 @@ def _set_event_time(record: logging.LogRecord) -> bool:
     return True
 
 
+def _replace_unreadable_traceback(record: logging.LogRecord) -> bool:
+    """Replaces an exception that Python cannot format with its text. Otherwise the logging call itself could raise."""
+    if record.exc_info and (error := record.exc_info[1]) is not None:
+        try:
+            TracebackException.from_exception(error, compact=True)
+        except Exception:  # noqa: BLE001
+            record.exc_info = None
+            record.exc_text = _traceback.describe(error) + type(error).__name__
+    return True
+
+
 logger.addFilter(_set_event_time)
+logger.addFilter(_replace_unreadable_traceback)

@@ -5,8 +5,8 @@ import os
 import sysconfig
 from collections.abc import Iterable, Iterator
 from itertools import dropwhile
-from traceback import FrameSummary, StackSummary, TracebackException, format_tb
-from types import FrameType
+from traceback import FrameSummary, StackSummary, TracebackException, format_tb, walk_tb
+from types import FrameType, TracebackType
 
 _PACKAGE = os.path.dirname(__file__) + os.sep
 _LIBRARIES = tuple(sysconfig.get_path(name) + os.sep for name in ("stdlib", "purelib", "platlib"))
@@ -21,12 +21,22 @@ def describe(error: BaseException) -> str:
         trace = TracebackException.from_exception(error, compact=True)
     except Exception:  # noqa: BLE001
         # An exception's own `__getattr__` can fail.
-        return "".join(format_tb(error.__traceback__))
+        return _describe_frames(error.__traceback__)
     _remove_own_frames(trace)
     chain = list(_chain(error, trace))
     # Five exceptions fit, with two lines each. The last one is the root cause.
     del chain[4:-1]
     return "".join([*chain, "\n" if chain else "", *trace.format()])
+
+
+def _describe_frames(trace: TracebackType | None) -> str:
+    """Formats only the frames, and omits their source if it cannot be read."""
+    try:
+        return "".join(format_tb(trace))
+    except Exception:  # noqa: BLE001
+        # A module's loader can fail. Python 3.15 also warns about some modules, which `-W error` makes an exception.
+        places = ((frame.f_code, line) for frame, line in walk_tb(trace))
+        return "".join(f'  File "{code.co_filename}", line {line}, in {code.co_name}\n' for code, line in places)
 
 
 def describe_handler(frames: list[FrameType]) -> str:
