@@ -1,5 +1,6 @@
-"""The demo as somebody starts it, and a browser that looks at it."""
+"""Seeded databases on the demo's server, their web UIs, and a browser."""
 
+import contextlib
 import itertools
 import os
 import re
@@ -10,12 +11,18 @@ from pathlib import Path
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import expect, sync_playwright
 
 from proxy import HOST, NGINX_ADDRESS, behind_nginx
 
 VTQ = os.environ["VTQ"]
-PICTURES = Path(os.environ["PICTURES"])
+SCREENSHOTS = os.environ.get("VTQ_SCREENSHOTS")
+# The server caches the result of a slow query for up to a minute.
+WAIT_MS = 90_000
+
+expect.set_options(timeout=WAIT_MS)
+# A search must complete on a busy machine too.
+os.environ["_VTQ_SEARCH_TIME_LIMIT_SECONDS"] = "20"
 
 
 class Site:
@@ -56,32 +63,57 @@ def start(words, env, pattern):
 @pytest.fixture(scope="session")
 def demo():
     env = {key: value for key, value in os.environ.items() if not key.startswith("PG") and key != "DATABASE_URL"}
+    # On a disk, syncing and removing the files of all databases can take half a minute.
+    if Path("/dev/shm").is_dir() and shutil.disk_usage("/dev/shm").free > 2**30:
+        env["TMPDIR"] = "/dev/shm"
     process, url, said = start(["demo", "--keep"], env, r"(?<=DATABASE_URL=')[^']+")
     link = next(word for word in "".join(said).split() if word.startswith("http://"))
-    site = Site(link, url)
-
-    def has_worker():
-        # Those that the demo has killed are listed too.
-        return any(Path("/proc", pid).exists() for pid in site.ask("SELECT pid FROM vtq.workers()").split())
-
-    # It starts after the link is printed, and the page keeps what it saw first for up to a minute.
-    wait_until("the demo's last worker", has_worker)
-    yield site
+    yield Site(link, url)
     process.terminate()
-    process.wait(30)
+    process.wait(180)
 
 
 @pytest.fixture(scope="session")
-def shop(demo):
-    """A shop after an outage, in another database of the demo's server, with two replicas of the web UI behind nginx."""
-    demo.ask("CREATE DATABASE shop")
-    url = demo.url.rsplit("/", 1)[0] + "/shop"
+def database(demo):
+    """Creates a database with the schema, runs a SQL file of this directory in it, and returns its URL."""
+    server = demo.url.rsplit("/", 1)[0]
+    demo.ask("CREATE DATABASE migrated")
+    Site("", f"{server}/migrated").vtq("migrate").check_returncode()
+
+    def create(name, seed=None):
+        demo.ask(f"CREATE DATABASE {name} TEMPLATE migrated")
+        url = f"{server}/{name}"
+        if seed:
+            subprocess.run(["psql", "-Xq", "-o", os.devnull, "-f", Path(__file__).with_name(seed), url], check=True)
+        return url
+
+    return create
+
+
+@contextlib.contextmanager
+def serve(url):
+    """Runs the web UI of a database."""
     env = {**os.environ, "DATABASE_URL": url}
-    subprocess.run([VTQ, "-q", "migrate"], env=env, check=True)
-    night = Path(__file__).with_name("night.sql")
-    subprocess.run(["psql", "-Xq", "-o", os.devnull, "-f", night, url], check=True)
-    with behind_nginx(VTQ, env) as (link, replicas):
+    server, link, _ = start(["serve", "127.0.0.1:0", "--allow", "read,act"], env, r"http://\S+token=\S+")
+    try:
+        yield Site(link, url)
+    finally:
+        server.terminate()
+        server.wait(60)
+
+
+@contextlib.contextmanager
+def serve_replicas(url):
+    """Runs two replicas of the web UI behind nginx."""
+    with behind_nginx(VTQ, {**os.environ, "DATABASE_URL": url}) as (link, replicas):
         yield Site(link, url, replicas)
+
+
+@pytest.fixture(scope="module")
+def shop(database):
+    """A shop after an outage."""
+    with serve_replicas(database("shop", "night.sql")) as site:
+        yield site
 
 
 @pytest.fixture(scope="session")
@@ -102,6 +134,7 @@ def browse(chromium):
     def open_page(address, width=1440, theme="light", zone="UTC", script=True, expected_status=None):
         size = {"width": width, "height": 900}
         context = chromium.new_context(viewport=size, color_scheme=theme, timezone_id=zone, java_script_enabled=script)
+        context.set_default_timeout(WAIT_MS)
         opened.append(context)
         page = context.new_page()
         page.on("pageerror", lambda error: errors.append(str(error)))
@@ -120,20 +153,6 @@ def browse(chromium):
     assert errors == []
 
 
-def counted_total(page):
-    """Returns the heading with the number of a search's matches. A page omits a number that takes long, so this reloads it."""
-    heading = page.locator("#total h2")
-
-    def is_counted():
-        if not heading.inner_text().startswith("More than"):
-            return True
-        page.reload()
-        return False
-
-    wait_until("the number of matches", is_counted)
-    return heading
-
-
 def on_screen(page, width, theme="light"):
     """Shows an open page on another screen, which is much quicker than opening it there."""
     page.set_viewport_size({"width": width, "height": 900})
@@ -141,21 +160,24 @@ def on_screen(page, width, theme="light"):
     return page
 
 
-def picture(page, name):
-    """Keeps a picture, for people to look at."""
-    page.screenshot(path=PICTURES / f"{name}.png", full_page=True, animations="disabled")
+def picture(page, name, full_page=True):
+    """Saves a screenshot in the directory VTQ_SCREENSHOTS, if that is set."""
+    if SCREENSHOTS:
+        page.screenshot(path=Path(SCREENSHOTS, f"{name}.png"), full_page=full_page, animations="disabled")
 
 
 def check_accessibility(page):
     """Runs axe-core with its best practices, and with the rule for labels that it disables by default."""
     # A change of the theme starts transitions, during which the colors do not match.
     page.evaluate("document.getAnimations().forEach((animation) => animation.finish())")
-    found = Axe().run(page, options={"rules": {"label-content-name-mismatch": {"enabled": True}, "target-size": {"enabled": True}}})
+    rules = {"label-content-name-mismatch": {"enabled": True}, "target-size": {"enabled": True}}
+    # Without resultTypes, axe-core also describes every element that passes.
+    found = Axe().run(page, options={"rules": rules, "resultTypes": ["violations"]})
     assert found.violations_count == 0, f"{page.url} at {page.viewport_size}: {found.generate_report()}"
 
 
 def review(page, name):
-    """Checks that a page is accessible and fits a phone, and keeps its pictures."""
+    """Checks that a page is accessible and fits a phone, and takes its pictures."""
     for width, theme in itertools.product([390, 1440], ["dark", "light"]):
         picture(on_screen(page, width, theme), f"{name}-{width}-{theme}")
         assert page.evaluate("document.documentElement.scrollWidth") <= width, f"{name} scrolls sideways at {width}"

@@ -121,8 +121,8 @@ BEGIN
     END LOOP;
 END;
 $$;
--- The failures that wait for their next run, a few in each of the last minutes.
-UPDATE vtq.webhooks_attempts SET ended_at = now() - read_ct * interval '1 s' - (msg_id % 12) * interval '1 min'
+-- The failures that wait for their next run, one in each minute. None is recent enough to count as a relapse.
+UPDATE vtq.webhooks_attempts SET ended_at = now() - read_ct * interval '1 s' - (2 + msg_id % 12) * interval '1 min'
 WHERE error_class = 'Timeout';
 SELECT vtq.pause('reports', 'moving house', now() + interval '6 h') \g /dev/null
 

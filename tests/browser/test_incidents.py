@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from conftest import VTQ, Site, review, start, wait_until
+from conftest import VTQ, Site, review, serve, wait_until
 from playwright.sync_api import Page, Route, expect
 from test_work import visit
 
@@ -21,7 +21,7 @@ SELECT vtq.send('reports', jsonb_build_object('month', n), '{"vtq_kind": "build_
 FROM generate_series(1, 3) AS n;
 SELECT vtq.batch_seal(1);
 """
-# The worker needs hours for this. Only the payload names the tenant.
+# Only the payload names the tenant.
 FLOOD = """
 SELECT vtq.create_queue('mails'), vtq.create_queue('mails_slow');
 SELECT count(*) FROM vtq.send_batch(
@@ -37,15 +37,9 @@ SELECT count(*) FROM vtq.send_batch(
 
 
 @pytest.fixture(scope="module")
-def site(demo: Site) -> Iterator[Site]:
-    demo.ask("CREATE DATABASE incidents")
-    url = demo.url.rsplit("/", 1)[0] + "/incidents"
-    env = {**os.environ, "DATABASE_URL": url}
-    subprocess.run([VTQ, "-q", "migrate"], env=env, check=True)
-    server, link, _ = start(["serve", "127.0.0.1:0", "--allow", "read,act"], env, r"http://\S+token=\S+")
-    yield Site(link, url)
-    server.terminate()
-    server.wait(60)
+def site(database: Callable[..., str]) -> Iterator[Site]:
+    with serve(database("incidents")) as served:
+        yield served
 
 
 @contextlib.contextmanager
@@ -89,9 +83,12 @@ def test_hung_job_is_found_and_interrupted(site: Site, browse: Browse, tmp_path:
     assert site.ask("SELECT count(*) FROM vtq._audit WHERE action = 'interrupt'") == "1"
 
 
-def test_flooding_tenant_is_found_and_moved_away(site: Site, browse: Browse) -> None:
+def test_flooding_tenant_is_found_and_moved_away(site: Site, browse: Browse, tmp_path: Path) -> None:
     site.ask(FLOOD)
-    with worker(site, "mails: 1", "if grep -q globex; then sleep 2; fi"):
+    # The first job lasts until the others are moved, so the counts do not depend on the test's speed.
+    moved = tmp_path / "moved"
+    with worker(site, "mails: 1", f"until [ -e {moved} ]; do sleep 0.5; done"):
+        wait_until("the first job", lambda: site.ask("SELECT state FROM vtq.running('mails')") == "running")
         page = visit(site, browse, "/")
 
         page.locator("#queues").get_by_role("link", name="mails", exact=True).click()
@@ -99,17 +96,17 @@ def test_flooding_tenant_is_found_and_moved_away(site: Site, browse: Browse) -> 
         expect(first_value).to_contain_text(re.compile(r"account\.tenant.*globex.*9\d%"))
         review(page, "flood-queue")
         first_value.get_by_role("link").click()
-        # On a busy machine, the analysis of so many matches misses the list's time limit. The confirmation always counts them.
-        expect(page.locator("#total h2")).to_have_text(re.compile(r"^(2,\d{3}|More than 50) messages$"))
+        expect(page.locator("#total h2")).to_have_text(re.compile(r"^2,9\d\d messages$"))
         assert "S3CRET" not in page.content()
         review(page, "flood-list")
         page.get_by_label("All matches").check()
         page.select_option("select[name=to]", "mails_slow")
         page.get_by_role("button", name="Move", exact=True).click()
-        expect(page.locator("h1")).to_contain_text(re.compile(r"Move 2,\d{3} messages"))
+        expect(page.locator("h1")).to_contain_text(re.compile(r"Move 2,9\d\d messages"))
         page.locator("#confirm button").click()
 
         expect(page.locator("#notice")).to_contain_text("messages moved.")
+        moved.touch()
         wait_until("the other tenants", lambda: site.ask("SELECT vtq.count('mails')") == "0")
     assert site.ask("SELECT DISTINCT message #>> '{account,tenant}' FROM vtq.mails_slow") == "globex"
 

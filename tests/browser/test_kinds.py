@@ -6,12 +6,8 @@ import subprocess
 import sys
 
 import pytest
-from conftest import VTQ, Site, on_screen, review, wait_until
+from conftest import VTQ, on_screen, review, serve_replicas, wait_until
 from playwright.sync_api import expect
-from proxy import behind_nginx
-
-# A worker reports its counts every 15 seconds, and the server caches them.
-expect.set_options(timeout=90_000)
 
 KINDS = "{charge,export,import_csv,invoice,receipt,refund,reindex,reminder,resize,sync_crm,webhook,welcome}"
 HANDLER = """
@@ -31,14 +27,11 @@ SELECT vtq.send('default', '0', '{{"vtq_kind": "reminder"}}', delay => '1 day');
 
 
 @pytest.fixture(scope="module")
-def incident(demo):
-    demo.ask("CREATE DATABASE kinds")
-    url = demo.url.rsplit("/", 1)[0] + "/kinds"
+def incident(database):
+    url = database("kinds")
     env = {**os.environ, "DATABASE_URL": url}
-    subprocess.run([VTQ, "-q", "migrate"], env=env, check=True)
     command = [VTQ, "start", "--queues", "default: 2", "--pipe", shlex.join([sys.executable, "-c", HANDLER])]
-    with behind_nginx(VTQ, env) as (link, replicas):
-        site = Site(link, url, replicas)
+    with serve_replicas(url) as site:
         site.ask(SEND)
         site.vtq("maintain")
         with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as worker:

@@ -1,13 +1,10 @@
 """The overview of a busy system and of an incident. `overview-busy.png` is the README's picture."""
 
 import contextlib
-import os
-import subprocess
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
-from conftest import PICTURES, Site, on_screen, review, start
+from conftest import Site, on_screen, picture, review, serve
 from playwright.sync_api import Page, expect
 
 Browse = Callable[..., Page]
@@ -29,13 +26,9 @@ MORE_PROBLEMS = "SELECT vtq.create_queue('tenant_' || n), vtq.send('tenant_' || 
 
 
 @pytest.fixture(scope="module")
-def busy(demo: Site) -> Site:
+def busy(database: Callable[..., str]) -> Site:
     """The database that each test copies."""
-    demo.ask("CREATE DATABASE busy")
-    site = Site("", demo.url.rsplit("/", 1)[0] + "/busy")
-    site.vtq("migrate").check_returncode()
-    subprocess.run(["psql", "-Xq", "-o", os.devnull, "-f", Path(__file__).with_name("busy.sql"), site.url], check=True)
-    return site
+    return Site("", database("busy", "busy.sql"))
 
 
 @contextlib.contextmanager
@@ -44,20 +37,14 @@ def overview(busy: Site, browse: Browse, database: str, change: str) -> Iterator
     busy.ask(f"CREATE DATABASE {database} TEMPLATE busy")
     url = f"{busy.url.rsplit('/', 1)[0]}/{database}"
     Site("", url).ask(change)
-    env = {**os.environ, "DATABASE_URL": url}
-    server, link, _ = start(["serve", "127.0.0.1:0", "--allow", "read,act"], env, r"http://\S+token=\S+")
-    try:
-        with browse(link) as page:
-            page.set_viewport_size({"width": 1280, "height": 800})
-            yield page
-    finally:
-        server.terminate()
-        server.wait(60)
+    with serve(url) as site, browse(site.link) as page:
+        page.set_viewport_size({"width": 1280, "height": 800})
+        yield page
 
 
 def test_busy_system_shows_its_completed_jobs(busy: Site, browse: Browse) -> None:
     with overview(busy, browse, "store", "") as page:
-        page.screenshot(path=PICTURES / "overview-busy.png")
+        picture(page, "overview-busy", full_page=False)
 
         expect(page.locator("h1")).to_have_text("No queue needs attention.")
         since, minutes, total = page.locator(".chart").evaluate(
@@ -74,7 +61,7 @@ def test_busy_system_shows_its_completed_jobs(busy: Site, browse: Browse) -> Non
 
 def test_first_queues_are_visible_below_three_problems(busy: Site, browse: Browse) -> None:
     with overview(busy, browse, "three_problems", THREE_PROBLEMS) as page:
-        page.screenshot(path=PICTURES / "overview-incident.png")
+        picture(page, "overview-incident", full_page=False)
 
         for problem in ("payments", "reports", "digest"):
             expect(page.locator("h1, #findings li", has_text=problem).first).to_be_in_viewport(ratio=1)
@@ -90,7 +77,7 @@ def test_first_queues_are_visible_below_three_problems(busy: Site, browse: Brows
         page.evaluate("look()")
         expect(schedule.locator(".cmd")).to_be_visible()
         expect(page.locator(".lead")).to_be_visible()
-        page.screenshot(path=PICTURES / "overview-unfolded.png")
+        picture(page, "overview-unfolded", full_page=False)
 
 
 def test_further_problems_are_folded(busy: Site, browse: Browse) -> None:

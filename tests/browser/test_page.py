@@ -9,17 +9,29 @@ import subprocess
 import pytest
 from playwright.sync_api import expect
 
-from conftest import VTQ, check_accessibility, on_screen, picture, wait_until
+from conftest import VTQ, check_accessibility, on_screen, picture, serve, wait_until
 from proxy import HOST
-
-expect.set_options(timeout=30_000)
 
 WIDTHS = [1440, 900, 390]
 THEMES = ["light", "dark"]
 # What was before midnight has its weekday.
 WHEN = r"(?:[A-Z][a-z]{2} )?\d\d:\d\d"
-# A crash in the demo can interrupt another message's last attempt. That dead letter keeps the error class, but has another cause.
-EXHAUSTED_BY_503 = '{"error_class": "TrackerUnavailable", "reason": "attempts_exhausted"}'
+EXHAUSTED_BY_503 = '{"error_class": "TrackerUnavailable"}'
+# The tracker is available again, but still rejects stars.
+HANDLER = """
+while read -r message; do
+    case $message in
+        *'"star"'*) echo '{"outcome": "permanent", "error": {"class": "TrackerRejected", "message": "HTTP 422"}}' ;;
+        *) echo '{"outcome": "done"}' ;;
+    esac
+done
+"""
+
+
+@pytest.fixture(scope="module")
+def tracker(database):
+    with serve(database("tracker", "tracker.sql")) as site:
+        yield site
 
 
 def number(text):
@@ -35,85 +47,77 @@ def wait_for_causes(page):
     page.wait_for_selector(".causes")
 
 
-def test_overview_shows_the_counts_of_the_database(demo, browse):
-    page = browse(demo.link)
+def test_overview_shows_the_counts_of_the_database(tracker, browse):
+    page = browse(tracker.link)
 
-    assert "demo" in page.inner_text("h1")
+    assert "hooks" in page.inner_text("h1")
     cells = [number(cell) for cell in page.locator("#queues tbody tr td.n").all_inner_texts()[:6]]
-    shown = demo.ask("SELECT ready, in_flight, waiting, delayed, retrying, dead FROM vtq.metrics('demo', true)")
+    shown = tracker.ask("SELECT ready, in_flight, waiting, delayed, retrying, dead FROM vtq.metrics('hooks', true)")
     assert cells == [int(part) for part in shown.split("|")]
-    # The page refreshes itself, so the chart and the text are read in one step.
-    minutes, bracket, lead = page.evaluate("""() => [
-        document.querySelector(".chart").dataset.minutes,
-        ["x1", "x2"].map((end) => parseFloat(document.querySelector(".chart .mark line").getAttribute(end))),
-        document.querySelector(".lead").textContent,
-    ]""")
-    failed = demo.ask("SELECT sum(retried), sum(died) FROM vtq.failures()").split("|")
-    drawn = [minute.split(",") for minute in minutes.split()]
-    assert [sum(int(minute[part]) for minute in drawn) for part in (0, 1)] == [int(part) for part in failed]
-    # The demo may cross into another minute. With only a few failures, that minute is not part of the outage.
-    first, end = (round(percent * len(drawn) / 100) for percent in bracket)
-    died = sum(int(minute[1]) for minute in drawn[first:end])
-    assert re.search(rf"\b{died} messages (were )?dead-lettered", lead)
+    assert cells == [0, 3, 0, 4, 2, 9]
+    failed = tracker.ask("SELECT sum(retried), sum(died) FROM vtq.failures()").split("|")
+    assert re.search(rf"\b{failed[1]} messages were dead-lettered", page.text_content(".lead"))
+    drawn = [minute.split(",") for minute in page.get_attribute(".chart", "data-minutes").split()]
+    assert [sum(int(minute[part]) for minute in drawn) for part in (0, 1)] == [int(part) for part in failed] == [23, 9]
 
 
-def test_queue_page_shows_its_workers_and_settings(demo, browse):
-    page = browse(with_token(demo, "/q/demo"))
+def test_queue_page_shows_its_workers_and_settings(tracker, browse):
+    page = browse(with_token(tracker, "/q/hooks"))
 
-    assert page.inner_text(".node.dead dd") == demo.ask("SELECT dead FROM vtq.metrics('demo')")
-    # The page caches its list for up to a minute.
-    for _ in range(120):
-        # Those that the demo has killed count as running until they have been silent for two minutes.
-        running = sorted(demo.ask("SELECT worker_id FROM vtq.workers() WHERE heartbeat_age < '2 min'").splitlines())
-        shown = sorted(page.locator("#workers tbody span.m").all_inner_texts())
-        if shown == running:
-            break
-        page.wait_for_timeout(1000)
-        page.reload()
-    assert running
-    assert shown == running
+    assert page.inner_text(".node.dead dd") == tracker.ask("SELECT dead FROM vtq.metrics('hooks')")
+    assert sorted(page.locator("#workers tbody span.m").all_inner_texts()) == ["web-1:1:a", "web-2:1:a"]
     assert page.inner_text("#settings dt:text-is('max_attempts') + dd") == "4"
     assert page.locator(".facts dt").count() >= 4
 
 
-def test_causes_match_the_database(demo, browse):
-    page = browse(with_token(demo, "/q/demo/dead"))
+def test_causes_match_the_database(tracker, browse):
+    page = browse(with_token(tracker, "/q/hooks/dead"))
     wait_for_causes(page)
 
-    causes = demo.ask(
-        "SELECT letter_ct, coalesce(error_class || ': ' || error_message, 'The worker crashed') FROM vtq.dlq_causes('demo')"
+    causes = tracker.ask(
+        "SELECT letter_ct, coalesce(error_class || ': ' || error_message, 'The worker crashed') FROM vtq.dlq_causes('hooks')"
     )
     shown = zip(page.locator(".ct").all_inner_texts(), page.locator(".cause h2").all_inner_texts())
     assert sorted(f"{ct}|{name}" for ct, name in shown) == sorted(causes.splitlines())
 
 
-def test_message_page_shows_the_history_and_the_payload_on_request(demo, browse):
-    letter = demo.ask(f"SELECT msg_id FROM vtq.dlq_find('demo', '{EXHAUSTED_BY_503}') LIMIT 1")
-    page = browse(with_token(demo, f"/q/demo/{letter}"))
+def test_message_page_shows_the_history_and_the_payload_on_request(tracker, browse):
+    letter = tracker.ask(f"SELECT msg_id FROM vtq.dlq_find('hooks', '{EXHAUSTED_BY_503}') LIMIT 1")
+    page = browse(with_token(tracker, f"/q/hooks/{letter}"))
 
-    assert re.fullmatch(rf"TrackerUnavailable: demo/{letter} was dead-lettered at {WHEN}, after four attempts\.", page.inner_text("h1"))
-    tries = int(demo.ask(f"SELECT count(*) FROM vtq.attempts('demo', {letter})"))
+    assert re.fullmatch(rf"TrackerUnavailable: hooks/{letter} was dead-lettered at {WHEN}, after four attempts\.", page.inner_text("h1"))
+    tries = int(tracker.ask(f"SELECT count(*) FROM vtq.attempts('hooks', {letter})"))
     assert page.locator(".log li:has-text('Delivery')").count() == tries
     assert page.locator(".tick").count() == tries
-    event = demo.ask(f"SELECT message ->> 'event' FROM vtq.show('demo', {letter})")
+    event = tracker.ask(f"SELECT message ->> 'event' FROM vtq.show('hooks', {letter})")
     assert f'"event": "{event}"' not in page.content()
     page.click("text=Show the payload")
     expect(page.locator("#contents pre").first).to_contain_text(f'"event": "{event}"')
 
 
-def test_retry_tests_five_dead_letters_first(demo, browse):
-    """The demo's tracker is back, and its worker goes on: what died of 503 is done, what was refused is refused again."""
-    dead = int(demo.ask(f"SELECT vtq.dlq_count('demo', '{EXHAUSTED_BY_503}')"))
+def test_retry_tests_five_dead_letters_first(database, browse):
+    with serve(database("trial", "tracker.sql")) as site, running_worker(site, "hooks"), browse(with_token(site, "/q/hooks/dead")) as page:
+        page.click("a:has-text('tracker returned 503')")
+        page.click("button[value=try]:has-text('Retry 5')")
+        page.wait_for_selector("text=All five completed")
+        assert site.ask(f"SELECT vtq.dlq_count('hooks', '{EXHAUSTED_BY_503}')") == "2"
+        page.click("button:has-text('Retry 2')")
+        page.wait_for_selector("text=7 messages completed")
+
+        page.click("a:has-text('HTTP 422')")
+        page.click("button[value=try]:has-text('Retry')")
+        page.wait_for_selector("text=The test failed")
+        assert page.locator(".five .no").count() == 1
+
+
+def test_kept_demo_completes_the_dead_letters_that_its_page_retries(demo, browse):
     page = browse(with_token(demo, "/q/demo/dead"))
+
     page.click("a:has-text('tracker returned 503')")
     page.click("button[value=try]:has-text('Retry')")
-    page.wait_for_selector("h1:has-text('completed'), h3:has-text('completed')", timeout=30_000)
-    assert int(demo.ask(f"SELECT vtq.dlq_count('demo', '{EXHAUSTED_BY_503}')")) == max(0, dead - 5)
 
-    page.click("a:has-text('HTTP 422')")
-    page.click("button[value=try]:has-text('Retry')")
-    page.wait_for_selector("text=The test failed", timeout=30_000)
-    assert page.locator(".five .no").count() == 1
+    page.wait_for_selector("h1:has-text('completed'), h3:has-text('completed')")
+    assert demo.ask(f"SELECT vtq.dlq_count('demo', '{EXHAUSTED_BY_503}')") == "0"
 
 
 def test_workers_and_schedules(shop, browse):
@@ -127,7 +131,6 @@ def test_workers_and_schedules(shop, browse):
 
 def test_recovery_from_an_outage(shop, browse):
     """As somebody does it who is woken, with a worker that works again."""
-    # "It has recovered" goes by what was done in the last minute: no long test may come between `shop` and this one.
     page = browse(shop.link)
     assert re.fullmatch(rf"TrackerUnavailable: webhooks failed from {WHEN} to {WHEN}\. It has recovered\.", page.inner_text("h1"))
     letter = shop.ask("SELECT msg_id FROM vtq.dlq_find('webhooks', '{\"error_class\": \"TrackerUnavailable\"}') LIMIT 1")
@@ -143,8 +146,8 @@ def test_recovery_from_an_outage(shop, browse):
     # Nobody works yet: the trial waits, and says so.
     page.click("button:has-text('Retry 5')")
     page.wait_for_selector("text=Waiting for a worker")
-    with running_worker(shop):
-        page.wait_for_selector("text=All five completed", timeout=30_000)
+    with running_worker(shop, "webhooks"):
+        page.wait_for_selector("text=All five completed")
         picture(page, "dead-tried-1440-light")
         page.select_option("select", "200")
         page.click("button:has-text('Retry 1,238')")
@@ -161,7 +164,7 @@ def test_recovery_from_an_outage(shop, browse):
             before = retried(shop)
             wait_until("the retry to continue", lambda: retried(shop) > before)
         page.reload()
-        page.wait_for_selector("text=are back in the queue", timeout=30_000)
+        page.wait_for_selector("text=are back in the queue")
         for theme, width in itertools.product(reversed(THEMES), [390, 1440]):
             picture(on_screen(page, width, theme), f"dead-going-{width}-{theme}")
         page.click("button:has-text('Stop')")
@@ -170,7 +173,7 @@ def test_recovery_from_an_outage(shop, browse):
         for theme, width in itertools.product(reversed(THEMES), [390, 1440]):
             picture(on_screen(page, width, theme), f"dead-stopped-{width}-{theme}")
         assert shop.vtq("dlq", "continue", "webhooks", "--rate", "1000/s").returncode == 0
-        page.wait_for_selector("h3:has-text('1,243 messages completed')", timeout=60_000)
+        page.wait_for_selector("h3:has-text('1,243 messages completed')")
         picture(page, "dead-done-1440-light")
     assert shop.ask("SELECT dead FROM vtq.metrics('webhooks', true)") == "41"
 
@@ -191,10 +194,9 @@ def test_rejected_action_shows_its_reason(shop, browse):
 
 
 @contextlib.contextmanager
-def running_worker(site):
-    handler = """while read -r _; do echo '{"outcome": "done"}'; done"""
+def running_worker(site, queue):
     env = {**os.environ, "DATABASE_URL": site.url}
-    worker = subprocess.Popen([VTQ, "-q", "start", "--queues", "webhooks: 20", "--pipe", handler], env=env)
+    worker = subprocess.Popen([VTQ, "-q", "start", "--queues", f"{queue}: 20", "--pipe", HANDLER], env=env)
     try:
         yield
     finally:

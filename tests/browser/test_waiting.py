@@ -1,12 +1,9 @@
 """Five incidents in which jobs wait. From the overview, each cause is named within two clicks."""
 
-import os
-import subprocess
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
-from conftest import VTQ, Site, counted_total, review, start
+from conftest import Site, review, serve
 from playwright.sync_api import Page, expect
 from test_work import visit
 
@@ -14,16 +11,9 @@ Browse = Callable[..., Page]
 
 
 @pytest.fixture(scope="module")
-def site(demo: Site) -> Iterator[Site]:
-    demo.ask("CREATE DATABASE waiting")
-    url = demo.url.rsplit("/", 1)[0] + "/waiting"
-    env = {**os.environ, "DATABASE_URL": url}
-    subprocess.run([VTQ, "-q", "migrate"], env=env, check=True)
-    subprocess.run(["psql", "-Xq", "-o", os.devnull, "-f", Path(__file__).with_name("waiting.sql"), url], check=True)
-    server, link, _ = start(["serve", "127.0.0.1:0", "--allow", "read,act"], env, r"http://\S+token=\S+")
-    yield Site(link, url)
-    server.terminate()
-    server.wait(60)
+def site(database: Callable[..., str]) -> Iterator[Site]:
+    with serve(database("waiting", "waiting.sql")) as served:
+        yield served
 
 
 def test_starved_tenant_and_blocked_schedule_are_named_on_the_overview(site: Site, browse: Browse) -> None:
@@ -48,7 +38,7 @@ def test_approval_is_counted_listed_and_answered(site: Site, browse: Browse) -> 
     expect(page.locator("#waiting tr", has_text="manager-ok")).to_contain_text("122")
     review(page, "waiting-queue")
     page.click("#waiting a:has-text('manager-ok')")
-    expect(counted_total(page)).to_have_text("122 messages")
+    expect(page.locator("#total h2")).to_have_text("122 messages")
     review(page, "waiting-list")
     page.click("text=orders/122")
     review(page, "waiting-approval")

@@ -2,14 +2,10 @@
 
 import os
 import subprocess
-from pathlib import Path
 
 import pytest
-from conftest import VTQ, Site, review
+from conftest import VTQ, review, serve_replicas
 from playwright.sync_api import expect
-from proxy import behind_nginx
-
-expect.set_options(timeout=30_000)
 
 CONTENTS = " UNION ALL ".join(
     f"SELECT '{table}', message, count(*) FROM vtq.{table} GROUP BY message"
@@ -18,14 +14,9 @@ CONTENTS = " UNION ALL ".join(
 
 
 @pytest.fixture(scope="module")
-def work(demo):
-    demo.ask("CREATE DATABASE work")
-    url = demo.url.rsplit("/", 1)[0] + "/work"
-    env = {**os.environ, "DATABASE_URL": url}
-    subprocess.run([VTQ, "-q", "migrate"], env=env, check=True)
-    subprocess.run(["psql", "-Xq", "-o", os.devnull, "-f", Path(__file__).with_name("work.sql"), url], check=True)
-    with behind_nginx(VTQ, env) as (link, replicas):
-        yield Site(link, url, replicas)
+def work(database):
+    with serve_replicas(database("work", "work.sql")) as site:
+        yield site
 
 
 def visit(site, browse, path, **options):
