@@ -30,4 +30,4 @@ for fault in found:
     print(fault, file=sys.stderr)
 if found:
     sys.exit(1)
-print("valid YAML, and its references hold; Compose itself is not here to ask")
+print("valid YAML, and its references hold")

@@ -30,18 +30,15 @@ install_laravel_package() {
     run_laravel=(clients/laravel/tests/run "$program" "$laravel_app")
 }
 
-# laravel_job PROGRAM [ARCHIVE]  runs the guide's job. It prints a note instead if Laravel itself cannot be installed.
+# laravel_job PROGRAM [ARCHIVE]  runs the guide's job.
 laravel_job() {
-    local started=$SECONDS log=$scratch/laravel.log
-    select_laravel debian
-    if ! {
-        timeout 5m "${install_php[@]}" &&
-            timeout 2m "${in_php_tree[@]}" clients/laravel/tests/create-app "$laravel_app" debian
-    } >"$log" 2>&1; then
-        note "no job ran through the Laravel package, because Laravel cannot be installed here: $(tail -n 3 "$log")"
+    if ((EUID != 0)); then
+        omit 'no job ran through the Laravel package, because installing Laravel needs root'
         return
     fi
-    record_time 'install Laravel from Debian 14' $((SECONDS - started))
+    select_laravel debian
+    install_frameworks
+    php_step 'a new Laravel application' "$install_limit" clients/laravel/tests/create-app "$laravel_app" debian
     install_laravel_package "$@"
     php_step 'one job through the Laravel package' 3m "${run_laravel[@]}" job
 }
@@ -51,8 +48,8 @@ check_laravel() {
     local tools=(ca-certificates git pgbouncer php-{ast,curl,redis,sqlite3} redis-server unzip)
     [[ $2 != debian ]] || tools+=(php-mockery phpunit)
     select_laravel "$2"
-    step 'PHP in a tree of Debian' 15m "${install_php[@]}" "${tools[@]}"
-    php_step "a new Laravel application ($2)" 10m clients/laravel/tests/create-app "$laravel_app" "$2"
+    step 'PHP in a tree of Debian' "$install_limit" "${install_php[@]}" "${tools[@]}"
+    php_step "a new Laravel application ($2)" "$install_limit" clients/laravel/tests/create-app "$laravel_app" "$2"
     install_laravel_package "$1"
     # Phan comes from Packagist, and needs the types of the newest Laravel.
     [[ $2 != 13 ]] || php_step 'Phan and PHP_CodeSniffer' 10m clients/laravel/scripts/lint "$laravel_app"

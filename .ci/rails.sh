@@ -5,7 +5,7 @@
 # for its commands.
 rails_packages() {
     local tree=$cache/debian-trixie
-    step "Debian 13 packages: $*" 15m bash .ci/debian-tree install "$tree" trixie "$@"
+    step "Debian 13 packages: $*" "$install_limit" bash .ci/debian-tree install "$tree" trixie "$@"
     in_rails_tree=(bash .ci/debian-tree run "$tree")
 }
 
@@ -14,25 +14,25 @@ check_ruby() {
     step 'RuboCop' 3m "${in_rails_tree[@]}" env --chdir=clients/rails rubocop --cache false
 }
 
-# rails_job PROGRAM|GEM  runs one job through the gem. It installs only the gem's dependencies, and uses this machine's server.
+# rails_job PROGRAM|GEM  runs one job through the gem. It needs only the gem's dependencies, and uses this machine's server.
 rails_job() {
     local copy=$scratch/for-rails-${1##*/}
     if ((EUID != 0)); then
-        note 'no job ran through the Rails gem, because installing Rails needs root'
+        omit 'no job ran through the Rails gem, because installing Rails needs root'
         return
     fi
     packages base
-    rails_packages ruby-{activejob,activerecord,pg,railties} tzdata
+    install_frameworks
     install -m 755 "$1" "$copy"
     step 'one job through the Rails gem' 3m \
-        pg_virtualenv -t "${in_rails_tree[@]}" clients/rails/test/one-job "$copy"
+        pg_virtualenv -t "${in_frameworks_tree[@]}" clients/rails/test/one-job "$copy"
 }
 
 # test_rails PROGRAM
 test_rails() {
     rails_packages rails ruby-{et-orbi,pg,raabro,sidekiq} puma postgresql pgbouncer
     # Debian 13 has dropped Fugit. It is pure Ruby, so the package of Debian 12 works there.
-    step "Fugit from this machine's Debian" 3m env --chdir="$scratch" \
+    step "Fugit from this machine's Debian" "$install_limit" env --chdir="$scratch" \
         sh -c 'apt-get -qq update && apt-get -qq download ruby-fugit && dpkg --extract ruby-fugit_*.deb fugit'
     # The tree cannot see a target directory outside the checkout.
     cp "$1" "$scratch/vtq"

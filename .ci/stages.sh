@@ -11,13 +11,17 @@ benchmarks=(--manifest-path crates/vtq-bench/Cargo.toml)
 
 # The SQL tests that depend on plans, locks and errors, which can differ between PostgreSQL releases.
 core_sql_tests=(sql::promises::{fence,lanes,races,read,send,unique,whole_queue} sql::internals::plans)
+all_sql_tests=(sql:: pgmq:: model::combined::random)
+
+# The time limit of a download or an installation. It only ends one that hangs, so it is generous even for a slow machine.
+install_limit=30m
 
 # The suites that have test = false, and that a full run needs.
 client_suites=(--test languages --test conformance --test conversions --test incidents)
 
 # packages GROUP...  installs the missing system packages of these groups: see .ci/install-packages.
 packages() {
-    step "system packages: $*" 10m bash .ci/install-packages "$@"
+    step "system packages: $*" "$install_limit" bash .ci/install-packages "$@"
 }
 
 # cargo_test NAME LIMIT [VARIABLE=VALUE...] cargo test ARGUMENT...  is a step that also fails if no test ran.
@@ -28,7 +32,7 @@ cargo_test() {
 # Sets `newest_server` to the variable that selects the distribution's newest PostgreSQL, which a new user gets. It stays
 # empty if the installed one is used.
 fetch_newest_server() {
-    step "the distribution's newest PostgreSQL" 5m bash .ci/fetch-newest-postgres "$cache"
+    step "the distribution's newest PostgreSQL" "$install_limit" bash .ci/fetch-newest-postgres "$cache"
     newest_server=()
     [[ ! -e $cache/postgresql-newest/bin ]] || newest_server=(VTQ_PG_BIN="$cache/postgresql-newest/bin")
 }
@@ -63,17 +67,17 @@ stage_lint() {
     # Phan needs Laravel's types, so it runs in the stage laravel.
     step 'PHP_CodeSniffer' 3m phpcs --standard=PSR12 --extensions=php --report=emacs clients/laravel
     # The linters, the downloads and rustdoc each use at most one core, so they overlap.
-    aside 'ruff and mypy' 15m bash .ci/check-python "$cache"
+    aside 'ruff and mypy' "$install_limit" bash .ci/check-python "$cache"
     step 'ShellCheck' 2m bash .ci/check-shell
-    step 'GitHub workflows' 4m bash .ci/check-workflows "$cache"
-    step 'the manual' 4m bash .ci/check-book "$cache"
-    step 'Cargo.lock is current' 5m cargo fetch --locked --target "$(rustc -vV | sed -n 's/^host: //p')"
-    step "the benchmarks' Cargo.lock is current" 5m cargo update "${benchmarks[@]}" --workspace --locked
+    step 'GitHub workflows' "$install_limit" bash .ci/check-workflows "$cache"
+    step 'the manual' "$install_limit" bash .ci/check-book "$cache"
+    step 'Cargo.lock is current' "$install_limit" cargo fetch --locked --target "$(rustc -vV | sed -n 's/^host: //p')"
+    step "the benchmarks' Cargo.lock is current" "$install_limit" cargo update "${benchmarks[@]}" --workspace --locked
     # Downloads leave cores idle, so a full run does them while it compiles. They finish before the first test starts.
-    [[ -z $is_full ]] || aside 'downloads for the later stages' 20m bash .ci/prefetch "$cache" "${versions[@]}"
+    [[ -z $is_full ]] || aside 'downloads for the later stages' "$install_limit" bash .ci/prefetch "$cache" "${versions[@]}"
     check_sources
     rejoin 'ruff and mypy'
-    step 'docker-compose.yml' 1m bash .ci/check-compose "$cache/python/bin/python"
+    step 'docker-compose.yml' "$install_limit" bash .ci/check-compose "$cache"
     aside 'tsc and eslint' 20m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
     # --all-targets omits the targets that have test = false.
     step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test http_clients "${client_suites[@]}" -- -D warnings
@@ -88,16 +92,16 @@ stage_test() {
     fetch_newest_server
     # The tests leave cores idle. The build starts later than they do, because its lock would block their start.
     [[ -z $is_full ]] || aside 'build the suites of the later stages' 40m \
-        sh -c 'sleep 10 && exec nice "$@"' sh cargo test --no-run "${client_suites[@]}"
+        nice sh -c 'sleep 10 && cargo test --no-run "$@" && cargo test --no-run --features all-tests --test it' sh "${client_suites[@]}"
     cargo_test 'cargo test' 30m "${newest_server[@]}" cargo test
     rejoin_all
 }
 
 stage_long() {
-    packages base
+    packages base python
     fetch_newest_server
-    step 'build the other Rust tests' 20m cargo test --features all-tests --tests --no-run
-    cargo_test 'the other Rust tests' 50m "${newest_server[@]}" bash .ci/other-rust-tests
+    step 'build the other Rust tests' 20m python3 .ci/other_rust_tests.py --no-run
+    cargo_test 'the other Rust tests' 50m "${newest_server[@]}" python3 .ci/other_rust_tests.py
 }
 
 stage_mutations() {
@@ -111,7 +115,7 @@ stage_coverage() {
     local version
     version=$(full_version 17)
     packages base
-    step "install PostgreSQL $version" 4m bash .ci/fetch-postgres "$cache" "$version"
+    step "install PostgreSQL $version" "$install_limit" bash .ci/fetch-postgres "$cache" "$version"
     build_program
     chmod 755 "$scratch"
     step 'dynamic SQL that no test reaches' 80m env VTQ="$(target_dir)/debug/vtq" VTQ_PG_BIN="$cache/postgresql-$version/bin" \
@@ -119,29 +123,33 @@ stage_coverage() {
 }
 
 # stage_postgres VERSION [required]  runs the core SQL tests. Except in a full run, it runs all of them on the oldest and the
-# newest release. A release that cannot be installed fails the stage only if it was requested by number.
+# newest release. A release that was requested by number is never omitted.
 stage_postgres() {
-    local version=$1 filters=("${core_sql_tests[@]}") bin=$cache/postgresql-$1/bin
-    [[ -n $is_full || $version != "${versions[0]}" && $version != "${versions[-1]}" ]] || filters=(sql:: pgmq:: model::combined::random)
-    packages base
-    step "install PostgreSQL $version" 4m bash .ci/fetch-postgres "$cache" "$version"
-    if [[ -e $bin ]]; then
-        cargo_test "SQL tests on PostgreSQL $version" 20m VTQ_PG_BIN="$bin" cargo test --features all-tests --test it -- "${filters[@]}"
-    elif [[ ${2:-} == required ]]; then
-        give_up "PostgreSQL $version could not be installed"
-    else
-        note "PostgreSQL $version could not be installed, so its SQL tests did not run"
+    local version=$1 filters=("${core_sql_tests[@]}")
+    [[ -n $is_full || $version != "${versions[0]}" && $version != "${versions[-1]}" ]] || filters=("${all_sql_tests[@]}")
+    if [[ ${2:-} != required && ! -e $cache/postgresql-$version ]] && ! command -v micromamba >/dev/null; then
+        omit "the SQL tests on PostgreSQL $version need micromamba"
+        return
     fi
+    packages base
+    step "install PostgreSQL $version" "$install_limit" bash .ci/fetch-postgres "$cache" "$version"
+    test_sql "$version" "${filters[@]}"
+}
+
+# test_sql VERSION FILTER...  runs tests on a release in the cache.
+test_sql() {
+    cargo_test "SQL tests on PostgreSQL $1" 40m VTQ_PG_BIN="$cache/postgresql-$1/bin" cargo test --features all-tests --test it -- "${@:2}"
 }
 
 stage_clients() {
     packages base python clients
     build_program
-    step 'build and install the Python wheel' 10m env VTQ_CLIENTS="$cache/clients" clients/python/tests/install wheel "$scratch/wheel"
+    step 'build and install the Python wheel' "$install_limit" env VTQ_CLIENTS="$cache/clients" clients/python/tests/install wheel "$scratch/wheel"
     check_first_job "$scratch"/wheel/dist/*.whl
-    cargo_test 'language packages, examples, metrics and file conversions' 25m VTQ_PYTHON_VENV="$scratch/wheel" \
+    cargo_test 'language packages, examples, metrics and file conversions' 35m VTQ_PYTHON_VENV="$scratch/wheel" \
         cargo test --test languages --test conversions
-    # These three suites mostly wait.
+    rejoin_all
+    # The browser's tests run one at a time, which leaves a core free.
     aside 'web UI in Chromium' 25m env VTQ_CLIENTS="$cache/clients" tests/browser/run
     cargo_test 'conformance of the Rust, Python and TypeScript workers' 30m cargo test --test conformance
     cargo_test 'incidents: doctor and the alert rules' 8m cargo test --test incidents
@@ -149,14 +157,14 @@ stage_clients() {
     [[ -n $is_full ]] || rejoin 'web UI in Chromium'
 }
 
-# check_first_job WHEEL
+# check_first_job WHEEL  runs in the background, because it mostly installs packages on one core.
 check_first_job() {
     local machine=(bash .ci/without-postgres)
     if ((EUID != 0)); then
-        note 'hiding PostgreSQL needs root, so vtq dev uses the installed one'
+        omit 'testing vtq dev without an installed PostgreSQL needs root'
         machine=()
     fi
-    step "the README's Python example under vtq dev" 8m env VTQ_CLIENTS="$cache/clients" "${machine[@]}" bash .ci/check-first-job "$1"
+    aside "the README's Python example under vtq dev" "$install_limit" env VTQ_CLIENTS="$cache/clients" "${machine[@]}" bash .ci/check-first-job "$1"
 }
 
 # The stages rails and laravel run the adapters' complete suites.
@@ -170,19 +178,24 @@ stage_adapters() {
     go_job "$program"
 }
 
-# go_job PROGRAM  runs the manual's Go program. Debian has pgx 5 only since release 14.
+# Sets `in_frameworks_tree` to the prefix for commands that need Rails, Laravel or Go.
+install_frameworks() {
+    step 'Rails, Laravel and Go in a tree of Debian 14' "$install_limit" bash .ci/fetch-frameworks "$cache"
+    in_frameworks_tree=(bash .ci/debian-tree run "$cache/debian-forky")
+}
+
+# go_job PROGRAM  runs the manual's Go program.
 go_job() {
-    local tree=$cache/debian-forky work=$scratch/go
+    local work=$scratch/go
     if ((EUID != 0)); then
-        note 'installing pgx needs root, so the Go program did not run'
+        omit 'installing pgx needs root, so the Go program did not run'
         return
     fi
-    step 'Go and pgx in a tree of Debian 14' 15m \
-        bash .ci/debian-tree install "$tree" forky golang-go golang-github-jackc-pgx-v5-dev postgresql
+    install_frameworks
     chmod 755 "$scratch"
     # The tree cannot see a target directory outside the checkout.
     install -D "$1" "$work/vtq"
-    step "the manual's Go program" 10m bash .ci/debian-tree run "$tree" env XDG_DATA_HOME="$work/data" "$work/vtq" dev -- tests/go/run
+    step "the manual's Go program" 10m "${in_frameworks_tree[@]}" env XDG_DATA_HOME="$work/data" "$work/vtq" dev -- tests/go/run
     step 'its development database stops' 3m bash .ci/await-dev-stop "$work/data"
 }
 
@@ -199,7 +212,7 @@ stage_api() {
 
 stage_python() {
     packages base python suites
-    step 'install Python 3.14' 4m bash .ci/fetch-python "$cache" 3.14
+    step 'install Python 3.14' "$install_limit" bash .ci/fetch-python "$cache" 3.14
     step 'install the package from a git URL' 20m clients/python/tests/install git "$scratch/git"
     step 'install the program from a git URL' 20m bash .ci/check-cargo-install "$scratch/cargo"
     # This must follow cargo install, which moves the program out of the target directory.
@@ -231,18 +244,18 @@ stage_chaos() {
     local -x RUST_TEST_THREADS=3
     local pooler
     packages base python node suites chaos
-    step 'build a PgBouncer that supports prepared statements' 4m bash .ci/fetch-pgbouncer "$cache"
+    step 'build a PgBouncer that supports prepared statements' "$install_limit" bash .ci/fetch-pgbouncer "$cache"
     cargo_test 'chaos suite' 20m cargo test --features chaos --test chaos
     pooler=$(compgen -G "$cache/pgbouncer-*/pgbouncer" | head -n 1 || true)
     if [[ -n $pooler ]]; then
         cargo_test 'chaos suite, PgBouncer with prepared statements' 4m \
             VTQ_PGBOUNCER="$pooler" cargo test --features chaos --test chaos pooler
     else
-        note 'no PgBouncer with max_prepared_statements is available, so its tests did not run'
+        omit 'no PgBouncer with max_prepared_statements is available, so its tests did not run'
     fi
 
     # Since 22.15, Node.js lets the worker command replace itself with the engine.
-    step 'install Node.js 24' 4m bash .ci/fetch-node "$cache" 24
+    step 'install Node.js 24' "$install_limit" bash .ci/fetch-node "$cache" 24
     build_program
     cargo_test 'the TypeScript package on Node.js 24' 15m PATH="$cache/node-24/bin:$PATH" cargo test --test languages typescript::
     cargo_test 'worker commands among jobs that crash and hang' 25m VTQ_CHAOS_LONG=1 cargo test --test languages supervised::
@@ -298,14 +311,14 @@ check_other_users() {
         bash .ci/require-tests bash .ci/as-plain-user "$plain" "$scratch/it" sql::promises::fail
 
     if ((EUID != 0)); then
-        note 'hiding PostgreSQL needs root, so the download of a private copy was not tested'
+        omit 'hiding PostgreSQL needs root, so the download of a private copy was not tested'
         return
     fi
     step 'demo downloads PostgreSQL with apt' 6m bash .ci/without-postgres bash .ci/check-download "$scratch/vtq" apt
     if command -v micromamba >/dev/null; then
         step 'demo downloads PostgreSQL with conda' 8m bash .ci/without-postgres bash .ci/check-download "$scratch/vtq" conda
     else
-        note 'micromamba is not installed, so the download from conda-forge was not tested'
+        omit 'micromamba is not installed, so the download from conda-forge was not tested'
     fi
 }
 
@@ -314,14 +327,14 @@ stage_upgrade() {
     build_program
     fetch_newest_server
     local release drill=(env "${newest_server[@]}" tests/drills/upgrade)
-    for release in 0.4.0 0.3.0 0.2.0 0.1.0; do
+    for release in 0.5.0 0.4.0 0.3.0 0.2.0 0.1.0; do
         step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
         step "upgrade from $release under load" 30m \
             env VTQ_PREVIOUS="$cache/vtq-$release" VTQ="$(target_dir)/debug/vtq" "${drill[@]}"
     done
     step 'build a trial migration' 10m bash .ci/build-for-upgrade "$cache" trial
     step 'upgrade under load, with the trial migration' 15m \
-        env VTQ_PREVIOUS="$cache/vtq-0.4.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
+        env VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
 }
 
 # Debian has no package of Citus, so the machine must have it. The GitHub workflow uses the vendor's image.
@@ -339,28 +352,29 @@ stage_compatibility() {
     packages base python node suites
     build_program
     step 'build cargo-semver-checks' 40m bash .ci/fetch-semver-checks "$cache"
-    step 'earlier releases: package tests, examples and Rust API' 120m env PATH="$cache/semver-checks/bin:$PATH" \
+    step 'earlier releases: package tests, examples and Rust API' 180m env PATH="$cache/semver-checks/bin:$PATH" \
         VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
 }
 
 stage_comparison() {
     packages base python node
     build_program
-    step 'build release 0.4.0' 20m bash .ci/build-for-upgrade "$cache" 0.4.0
-    step 'ordinary applications on 0.4.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.4.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
-    step 'build release 0.3.0' 20m bash .ci/build-for-upgrade "$cache" 0.3.0
-    step 'build release 0.2.0' 20m bash .ci/build-for-upgrade "$cache" 0.2.0
-    step 'programs with steps on workers of four releases' 15m env VTQ_CLIENTS="$cache/clients" \
+    local release
+    for release in 0.5.0 0.4.0 0.3.0 0.2.0; do
+        step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
+    done
+    step 'ordinary applications on 0.5.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
+    step 'programs with steps on workers of five releases' 15m env VTQ_CLIENTS="$cache/clients" \
         VTQ="$(target_dir)/debug/vtq" PYTHONPATH=tests/drills:tests/compatibility \
-        clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.4.0,0.3.0,0.2.0}
+        clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.5.0,0.4.0,0.3.0,0.2.0}
 }
 
 stage_release() {
     local tools=(env PATH="$cache/release-tools/bin:$PATH" VTQ_CLIENTS="$cache/clients")
     packages base python node release
     step 'create the environment for the release tools' 1m python3 -m venv "$cache/release-tools"
-    step 'install the release tools' 5m "${tools[@]}" pip install --quiet --requirement .ci/release-requirements.txt
+    step 'install the release tools' "$install_limit" "${tools[@]}" pip install --quiet --requirement .ci/release-requirements.txt
     step 'build the archive and the wheel' 30m "${tools[@]}" bash .ci/release program "$scratch/release"
     step "run a job with the archive's program" 5m bash .ci/check-program "$scratch"/release/vtq-v*.tar.gz
     step 'build the other packages' 5m "${tools[@]}" bash .ci/release packages "$scratch/release"

@@ -2,81 +2,87 @@
 # Steps of a run: each is announced, timed, bounded, and named when it fails. Sourced by .ci/run.
 
 current='before the first step'
-step_pid=
-# The process of each check that `aside` has started, by its name.
-declare -A aside_pids=()
-# A line of the summary for each check that has passed.
+# The process of each running check, by its name.
+declare -A pids=()
+# A line of the summary for each check that has ended.
 times=()
 # A folder for what the run itself needs, gone when it ends.
 scratch=$(mktemp -d /tmp/vtq-run.XXXXXX)
 
 # step NAME LIMIT COMMAND...  runs one check; the run ends with the first that fails.
 step() {
-    local name=$1 limit=$2 started=$SECONDS status=0
-    shift 2
-    current=$name
-    printf '\n== %s\n' "$name"
-    # In the background, because bash answers a signal only between foreground commands. That would start the
-    # command with SIGINT ignored, which the programs under test must be able to receive: hence default-signal.
-    env --default-signal=INT,QUIT timeout --kill-after=20s "$limit" "$@" &
-    step_pid=$!
-    wait "$step_pid" || status=$?
-    step_pid=
-    ((status != 124)) || printf '%s: stopped at its limit of %s\n' "$name" "$limit"
-    ((status == 0)) || exit "$status"
-    record_time "$name" $((SECONDS - started))
-    current="after $name"
+    announce "$1"
+    launch "$@"
+    await "$1"
 }
 
 # aside NAME LIMIT COMMAND...  starts one check that goes on beside the next steps, until `rejoin NAME`.
 aside() {
-    local log=$scratch/aside-$1
-    (
-        started=$SECONDS
-        env --default-signal=INT,QUIT timeout --kill-after=20s "${@:2}" &
-        trap 'kill -TERM $! && wait $!' HUP TERM
-        wait $! || exit
-        echo $((SECONDS - started)) >"$log.seconds"
-    ) >"$log" 2>&1 &
-    aside_pids[$1]=$!
+    launch "$@" >"$(file_of "$1").log" 2>&1
 }
 
 # rejoin NAME  waits for that check, and shows what it has printed.
 rejoin() {
-    local name=$1 log=$scratch/aside-$1 started=$SECONDS status=0
-    current=$name
-    printf '\n== %s\n' "$name"
-    wait "${aside_pids[$name]}" || status=$?
-    unset 'aside_pids[$name]'
-    cat "$log"
-    ((status != 124)) || printf '%s: stopped at its time limit\n' "$name"
-    ((status == 0)) || exit "$status"
-    record_time "$name (in the background, awaited for $((SECONDS - started)) s)" "$(<"$log.seconds")"
-    current="after $name"
+    announce "$1"
+    await "$1"
 }
 
 # rejoin_all  waits for the checks that are still in the background.
 rejoin_all() {
     local name
-    for name in "${!aside_pids[@]}"; do
+    for name in "${!pids[@]}"; do
         rejoin "$name"
     done
 }
 
-# record_time NAME SECONDS  prints the time of a check, and keeps it for the summary.
+announce() {
+    current=$1
+    printf '\n== %s\n' "$1"
+}
+
+# file_of NAME  prints the path of a check's files, without their extension.
+file_of() {
+    echo "$scratch/step-${1//\//-}"
+}
+
+# launch NAME LIMIT COMMAND...
+launch() {
+    bash .ci/measure "$(file_of "$1").times" "${@:2}" &
+    pids[$1]=$!
+}
+
+# await NAME  waits for a check, and ends the run if it has failed.
+await() {
+    local name=$1 log started=$SECONDS status=0 remark=
+    log=$(file_of "$name").log
+    wait "${pids[$name]}" || status=$?
+    unset 'pids[$name]'
+    if [[ -e $log ]]; then
+        cat "$log" && rm "$log"
+        remark=" (in the background, awaited for $((SECONDS - started)) s)"
+    fi
+    ((status == 0)) || remark+=' (failed)'
+    record_time "$name" "$remark"
+    ((status == 0)) || exit "$status"
+    current="after $name"
+}
+
+# record_time NAME REMARK  prints the times of a check, and keeps them for the summary.
 record_time() {
-    printf -- '-- %s: %d s\n' "$1" "$2"
-    times+=("$(printf '%6d s  %s' "$2" "$1")")
+    local wall cpu machine
+    read -r wall cpu machine <"$(file_of "$1").times" || return 0
+    printf -- '-- %s: %d s, CPU %d s, machine CPU %d s\n' "$1$2" "$wall" "$cpu" "$machine"
+    times+=("$(printf '%6d %6d %12d  %s' "$wall" "$cpu" "$machine" "$1$2")")
 }
 
 print_times() {
-    printf '\n== time of each step\n'
+    printf '\n== seconds of each step\n%6s %6s %12s\n' wall CPU 'machine CPU'
     printf '%s\n' "${times[@]}"
 }
 
-# note TEXT  says what was left out, where it can be seen.
-note() {
-    printf '\n== note: %s\n' "$1"
+# omit REASON  reports a check that cannot run here. If CI is set, that ends the run.
+omit() {
+    bash .ci/omit "$1" || give_up "$1"
 }
 
 # give_up TEXT  ends the run for a reason that is no step.
@@ -93,19 +99,21 @@ finish() {
 }
 
 on_signal() {
-    # timeout passes the signal on to the whole group of the step.
-    [[ -z $step_pid ]] || { kill -TERM "$step_pid" && wait "$step_pid"; } || true
     current="$current (interrupted)"
     exit $((128 + $1))
 }
 
 on_exit() {
-    local status=$? pid
-    for pid in "${aside_pids[@]}"; do
-        { kill -TERM "$pid" && wait "$pid"; } 2>/dev/null || true
+    local status=$? name
+    for name in "${!pids[@]}"; do
+        { kill -TERM "${pids[$name]}" && wait "${pids[$name]}"; } 2>/dev/null || true
+        record_time "$name" ' (not awaited)'
     done
     rm -rf "$scratch"
-    [[ -z $current ]] || printf '\n== FAILED: %s (exit %d, after %d s)\n' "$current" "$status" "$SECONDS"
+    if [[ -n $current ]]; then
+        print_times
+        printf '\n== FAILED: %s (exit %d, after %d s)\n' "$current" "$status" "$SECONDS"
+    fi
     exit "$status"
 }
 

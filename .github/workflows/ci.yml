@@ -22,11 +22,12 @@ jobs:
     container:
       image: rust:1.95-bookworm
       options: --privileged --init
-    timeout-minutes: 100
+    # Each step has its own limit in .ci/. These stages repeat their steps for several releases or platforms.
+    timeout-minutes: ${{ contains(fromJSON('["compatibility", "upgrade", "comparison", "platforms", "python"]'), matrix.stage) && 270 || 120 }}
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test demo, long, mutations, coverage, clients, adapters, laravel 12, laravel 13, laravel debian, rails, pgmq, api, chaos, bystanders, package, python, rust, upgrade, compatibility, comparison, release, bench, postgres 14, postgres 16, postgres 17, postgres 18]
+        stage: [lint, test demo, long, mutations, coverage, clients, adapters, laravel 12, laravel 13, laravel debian, rails, pgmq, api, chaos, bystanders, package, python, rust, upgrade, compatibility, comparison, release, bench, platforms, postgres 14, postgres 16, postgres 17, postgres 18]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -47,6 +48,9 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.stage }}
+      # The runner is a temporary Ubuntu machine, which by default denies plain users the namespaces of .ci/emulate-arm.
+      - if: matrix.stage == 'platforms'
+        run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
       - run: bash .ci/run ${{ matrix.stage }}
 
   # The stage rails tests Debian's Rails, without Solid Queue. This job takes the gems from RubyGems.
@@ -96,6 +100,7 @@ jobs:
 
   oldest-rust:
     runs-on: ubuntu-latest
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
       - run: rustup toolchain install 1.88 --profile minimal
