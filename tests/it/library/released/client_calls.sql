@@ -29,6 +29,7 @@ SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._hand_in(NULL::text, NULL::integer, NULL::interval, NULL::jsonb);
 SELECT * FROM vtq._holds_key(NULL::vtq._message);
 SELECT * FROM vtq._is_leased_to(NULL::vtq._message, NULL::integer);
+SELECT * FROM vtq._keep_index_partial(NULL::text);
 SELECT * FROM vtq._kind_totals();
 SELECT * FROM vtq._last_suspension(NULL::text, NULL::bigint);
 SELECT * FROM vtq._length(NULL::text);
