@@ -102,6 +102,7 @@ def main() -> int:
             [latest],
             [latest, current],
             [current, latest],
+            [previous],
             [previous, current],
             [current, previous],
             [older, current],
@@ -112,7 +113,7 @@ def main() -> int:
             [latest, oldest, current, older, previous],
         ]
         for number, (builds, language) in enumerate(itertools.product(fleets, WORKERS)):
-            server.new_database(f"fleet_{number}", (current if current in builds else latest).program)
+            server.new_database(f"fleet_{number}", (current if current in builds else builds[0]).program)
             found = differences(builds, language, Path(folder))
             print(f"{language} on {', '.join(build.name for build in builds)}:", *found or ["ok"], sep="\n  ")
             has_failed |= bool(found)
