@@ -179,3 +179,22 @@ async fn command_that_cannot_be_started_costs_no_attempt() {
     world.assert_due(id, 1, 10).await;
     assert_eq!(world.attempt(id).await["outcome"], "deferred");
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn command_inherits_no_setting_that_the_worker_made_for_itself() {
+    let world = World::new().await;
+    world.send("1").await;
+    let fields = "THP_enabled|Umask|NoNewPrivs|Seccomp|Cpus_allowed|SigBlk";
+    let show = format!(
+        "(grep -E '^({fields})' /proc/self/status; cat /proc/self/limits /proc/self/oom_score_adj; nice)"
+    );
+    let direct = std::process::Command::new("sh").args(["-c", &show]).output().unwrap();
+
+    world.once(&["--exec", &format!("{show} > settings")]).await;
+
+    assert_eq!(
+        fs::read_to_string(world.path("settings")).unwrap(),
+        String::from_utf8(direct.stdout).unwrap()
+    );
+}
