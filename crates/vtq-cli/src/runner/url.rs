@@ -1,5 +1,6 @@
 //! `--url`: a POST per message.
 
+mod outage;
 mod response;
 mod retry_after;
 mod secrets;
@@ -9,13 +10,17 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use axum::body::Bytes;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, ClientBuilder, Url, redirect};
+use reqwest::{Client, ClientBuilder, RequestBuilder, Url, redirect};
+use tokio::time::timeout;
 use vtq::worker::{Availability, Outcome};
 use vtq::{Context, Failure, Message, events};
 
+use self::outage::Outage;
 use self::response::HttpResponse;
 use self::secrets::Secrets;
+use super::log::{Line, Log};
 use super::run_result::{self, RunResult};
 use super::shutdown::Shutdown;
 use crate::args::secret::Secret;
@@ -30,9 +35,7 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(4);
 /// Common servers and proxies, such as nginx and Apache, reject a header line of more than 8 KiB.
 const MAX_HEADER_BYTES: usize = 8000;
-/// How long a receiver may refuse connections before that uses a message's last attempt.
-const START_LIMIT: Duration = Duration::from_secs(60);
-/// How long such a message keeps its slot, so that the worker does not spin through the backlog.
+/// The time between the connections of a last attempt that waits for its receiver.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Posts each message.
@@ -44,7 +47,9 @@ pub(super) struct Post {
     finals: FinalStatuses,
     shutdown: Shutdown,
     pub(super) availability: Availability,
-    start_limit: Duration,
+    outage: Outage,
+    /// Set if last attempts wait for a receiver that may be starting.
+    wait_log: Option<Log>,
 }
 
 // `Debug` is not derived, because the URL may contain a secret.
@@ -76,13 +81,14 @@ impl Post {
             finals,
             shutdown,
             availability: Availability::default(),
-            start_limit: Duration::ZERO,
+            outage: Outage::default(),
+            wait_log: None,
         })
     }
 
     /// Keeps last attempts for a receiver that may still be starting.
-    pub(super) fn wait_for_receiver(self) -> Self {
-        Self { start_limit: START_LIMIT, ..self }
+    pub(super) fn wait_for_receiver(self, log: &Log) -> Self {
+        Self { wait_log: Some(log.clone()), ..self }
     }
 
     /// Returns the URL's origin. It omits the credentials, path and query, which may contain secrets.
@@ -95,50 +101,73 @@ impl Post {
             Ok(headers) => headers,
             Err(error) => return RunResult::failed("headers", Failure::permanent(error.to_string())),
         };
-        let is_last_attempt = message.attempt >= context.max_attempts();
-        let body = Box::<str>::from(message.body).into_string();
-        let request = self.client.post(self.url.clone()).headers(headers).body(body);
+        // Earlier attempts fail as usual, so that their backoff and the circuit breaker apply.
+        let may_wait = self.wait_log.is_some() && message.attempt >= context.max_attempts();
+        let has_refund = message.lease.read_ct > message.attempt;
+        let body = Bytes::from(Box::<str>::from(message.body).into_string());
+        let mut has_waited = false;
+        loop {
+            let request = self.client.post(self.url.clone()).headers(headers.clone()).body(body.clone());
+            let asked_at = Instant::now();
+            let error = match self.exchange(request, context).await {
+                Ok(result) => return result,
+                // A receiver in the same container or pod is stopped together with the worker.
+                Err(_) if self.shutdown.has_begun() => return self.shutdown.release(),
+                Err(error) => error.without_url(),
+            };
+            if !is_refusal(&error) {
+                return self.no_answer(&error);
+            }
+            let may_be_starting = self.outage.note_refusal(Instant::now());
+            if !(may_be_starting && may_wait) {
+                // Another worker may reach its receiver. Each delivery uses a token of a rate limit, so one is enough.
+                return if has_waited && !has_refund { self.released() } else { self.no_answer(&error) };
+            }
+            context.excuse(asked_at.elapsed() + REFUSAL_PAUSE);
+            self.report_wait(context);
+            if timeout(REFUSAL_PAUSE, self.shutdown.begun()).await.is_ok() {
+                return self.released();
+            }
+            has_waited = true;
+        }
+    }
+
+    /// Sends a request. The error means that there was no response.
+    async fn exchange(&self, request: RequestBuilder, context: &Context) -> reqwest::Result<RunResult> {
+        let cancelled =
+            |cause| RunResult::cancelled(cause, &format!("{} did not respond to the request", self.origin()));
+        if let Some(cause) = context.cancelled() {
+            return Ok(cancelled(cause));
+        }
         let exchange = async {
-            Ok::<_, reqwest::Error>(HttpResponse::read(request.send().await?, &self.secrets, context).await)
+            let response = HttpResponse::read(request.send().await?, &self.secrets, context).await;
+            self.availability.set_available();
+            self.outage.end();
+            Ok(response.classify(&self.finals))
         };
-        let answer = tokio::select! {
+        tokio::select! {
             biased;
-            answer = exchange => answer,
-            cause = context.until_cancelled() => {
-                return RunResult::cancelled(cause, &format!("{} did not respond to the request", self.origin()));
-            }
-        };
-        match answer {
-            Ok(answer) => {
-                self.availability.set_available();
-                answer.classify(&self.finals)
-            }
-            // A receiver in the same container or pod is stopped together with the worker.
-            Err(_) if self.shutdown.has_begun() => self.shutdown.release(),
-            // Earlier attempts fail as usual, so that their backoff and the circuit breaker apply.
-            Err(error) if is_last_attempt && is_refusal(&error) && self.may_be_starting(Instant::now()) => {
-                self.release_after_refusal(context).await
-            }
-            Err(error) => self.no_answer(&error.without_url()),
+            result = exchange => result,
+            cause = context.until_cancelled() => Ok(cancelled(cause)),
         }
     }
 
-    fn may_be_starting(&self, now: Instant) -> bool {
-        now < self.availability.unavailable_since().unwrap_or(now) + self.start_limit
+    fn refusal(&self) -> String {
+        format!("{} refuses connections", self.origin())
     }
 
-    async fn release_after_refusal(&self, context: &Context) -> RunResult {
-        let reason = format!("{} refuses connections", self.origin());
-        let is_first = self.availability.unavailable_since().is_none();
-        self.availability.set_error(&reason, Instant::now());
-        context.excuse(REFUSAL_PAUSE);
-        let _ = tokio::time::timeout(REFUSAL_PAUSE, self.shutdown.begun()).await;
-        let warning = is_first
-            .then(|| (events::NOT_STARTED, format!("{reason}; last attempts wait for up to a minute")));
-        RunResult {
-            warning,
-            ..RunResult::other("cannot connect", Outcome::Released { reason: Some(reason) })
+    fn report_wait(&self, context: &Context) {
+        let refusal = self.refusal();
+        self.availability.set_error(&refusal, Instant::now());
+        if let Some(log) = self.wait_log.as_ref().filter(|_| self.outage.needs_warning()) {
+            let (queue, id) = (context.queue(), context.lease().id);
+            let text = format!("{queue}/{id}: {refusal}; last attempts wait for up to a minute");
+            log.emit(Line::new(events::NOT_STARTED, text));
         }
+    }
+
+    fn released(&self) -> RunResult {
+        RunResult::other("cannot connect", Outcome::Released { reason: Some(self.refusal()) })
     }
 
     /// Builds the failure for a request without a response. The causes reveal no more of the URL than the host.
@@ -235,22 +264,6 @@ mod tests {
     fn headers_are_written_in_ascii() {
         assert_eq!(ascii(r#"{"a": "é😀\n"}"#), r#"{"a": "\u00e9\ud83d\ude00\n"}"#);
         assert_eq!(ascii("\"\u{7f}\""), r#""\u007f""#);
-    }
-
-    #[test]
-    fn receiver_has_a_minute_from_its_first_refusal_since_a_response() {
-        let post = Post::new(&"http://host/".into(), FinalStatuses::default(), Shutdown::default()).unwrap();
-        let start = Instant::now();
-        assert!(!post.may_be_starting(start));
-        let post = post.wait_for_receiver();
-
-        post.availability.set_error("refused", start);
-        post.availability.set_error("refused", start + START_LIMIT / 2);
-
-        assert!(post.may_be_starting(start + START_LIMIT / 2));
-        assert!(!post.may_be_starting(start + START_LIMIT));
-        post.availability.set_available();
-        assert!(post.may_be_starting(start + START_LIMIT));
     }
 
     #[test]

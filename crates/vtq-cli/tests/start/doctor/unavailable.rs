@@ -56,6 +56,7 @@ async fn receiver_that_starts_late_is_reported_and_gets_a_job_with_one_attempt()
     };
 
     fails_until_repaired(&site, &["--url", &url], "refuses connections", receive).await;
+    assert_eq!(site.world.count("vtq.q_archive WHERE read_ct = 1").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
