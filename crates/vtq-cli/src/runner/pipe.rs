@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use vtq::worker::{Availability, Outcome};
-use vtq::{Context, Failure, Message, events};
+use vtq::{CancelCause, Context, Failure, Message, events};
 
 use self::pool::{Pool, Wanted};
 use self::process::{Exited, POLL_INTERVAL, Process, ReplyError, Request};
@@ -120,9 +120,7 @@ impl Pipe {
         let answer = tokio::select! {
             biased;
             answer = process.ask(request) => answer,
-            cause = context.until_cancelled() => {
-                return Next::Return(RunResult::cancelled(cause, &process.stop().await));
-            }
+            cause = context.until_cancelled() => return Next::Return(self.cancel(process, cause, context).await),
         };
         if process.has_hidden_output() && !self.has_warned_of_stray_output.swap(true, Ordering::Relaxed) {
             let text = "a --pipe process wrote a non-reply line to standard output; write logs to standard error, or use --output show";
@@ -144,6 +142,18 @@ impl Pipe {
                 self.after_exit(excused(context, process.end(context)).await, context).await
             }
         }
+    }
+
+    /// Stops the process of a cancelled attempt. The end of a drain also ends the wait of a log entry that may be the reply.
+    async fn cancel(&self, mut process: Process, cause: CancelCause, context: &Context) -> RunResult {
+        let reply = process.take_candidate().filter(|_| cause == CancelCause::Shutdown);
+        let Some(result) = reply.and_then(|reply| self.result_of(&reply, context).ok()) else {
+            return RunResult::cancelled(cause, &process.stop().await);
+        };
+        context.override_timeout();
+        // The process may ignore the signal for its whole grace period, after which the outcome would be too late.
+        self.pool.put_back(process).await;
+        result
     }
 
     fn result_of(&self, reply: &[u8], context: &Context) -> Result<RunResult, String> {

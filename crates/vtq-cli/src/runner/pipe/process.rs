@@ -308,6 +308,13 @@ impl Process {
             && self.wait().await.is_some_and(|status| !status.success())
     }
 
+    /// Returns the candidate without waiting longer, and closes the input if there is one.
+    pub(super) fn take_candidate(&mut self) -> Option<Vec<u8>> {
+        let candidate = self.exchange.candidate.take()?;
+        self.stdin.close();
+        Some(candidate.line)
+    }
+
     fn accept_candidate(&mut self) -> Option<Vec<u8>> {
         let candidate = self.exchange.candidate.take()?;
         // A process that has ended by itself may have crashed before its reply.

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use vtq_tests::wait_until;
 
@@ -232,4 +233,22 @@ async fn log_entry_does_not_complete_a_job_whose_process_then_crashes() {
 
         assert_eq!(world.fate(id).await, fate);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn end_of_a_drain_accepts_a_reply_that_came_through_a_logger() {
+    let run = async |outcome: &str, table: &str| {
+        let world = with_messages(ONE_ATTEMPT, 1).await;
+        let reply = format!(r#"echo '{{"level":30,"outcome":"{outcome}"}}'"#);
+        let handler = format!("while read -r line; do {reply}; done; echo yes > closed; exec sleep 1000");
+        let worker = world.start(&["--pipe", &handler, "--drain-timeout", "1s"]);
+        world.wait_for_words("closed", 1).await;
+
+        worker.signal(Signal::SIGTERM);
+
+        let ended = worker.ended().await;
+        assert_eq!((ended.code, world.count(table).await), (Some(0), 1), "{}", ended.stderr);
+    };
+
+    tokio::join!(run("done", "vtq.q_archive"), run("retry", "vtq.q_dlq"));
 }

@@ -65,7 +65,7 @@ pub(crate) struct Output {
     pub(crate) caught: Option<Failure>,
     /// Where a handler in another process was at its timeout.
     pub(crate) stack: Option<String>,
-    /// Whether the handler's outcome counts even after its timeout.
+    /// Whether the handler's outcome counts even after its timeout, or after the drain timeout.
     pub(crate) overrides_timeout: bool,
     /// `None` until the handler uses a step.
     pub(crate) steps: Option<Box<StepState>>,

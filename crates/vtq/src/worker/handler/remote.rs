@@ -63,7 +63,7 @@ impl Context {
         self.record.output().stack = Some(clean(stack));
     }
 
-    /// Lets the handler's outcome count, although its timeout has passed.
+    /// Lets the handler's outcome count, although its timeout or the drain timeout has passed.
     pub fn override_timeout(&self) {
         self.record.output().overrides_timeout = true;
     }

@@ -205,7 +205,8 @@ fn outcome_of(shared: &Shared, returned: Returned, record: &AttemptRecord, state
     if cause == Some(CancelCause::Interrupted) {
         return Outcome::released("interrupted");
     }
-    if cause == Some(CancelCause::TimedOut) && !record.output().overrides_timeout {
+    let cause = cause.filter(|_| !record.output().overrides_timeout);
+    if cause == Some(CancelCause::TimedOut) {
         let mut failure = shared.timed_out(record, state.rules.timeout);
         // The handler's error may show where it hung, so keep it as the detail.
         let detail = match returned {
