@@ -135,8 +135,8 @@ impl CachingClient {
     /// Begins a driver-managed transaction.
     pub(crate) async fn start_transaction(&mut self) -> Result<Transaction<'_>, tokio_postgres::Error> {
         // The driver waits for the response to BEGIN. The session's limits apply until the settings are sent.
-        self.is_own().await?;
-        let settings = self.setup().settings.clone();
+        self.prepare_for_transactions().await?;
+        let settings = self.local_settings();
         let client: &mut tokio_postgres::Client = self;
         let transaction = client.build_transaction();
         let transaction =
@@ -147,12 +147,22 @@ impl CachingClient {
 
     /// Returns the SQL that begins a transaction. Its statements go through [`in_transaction`](Self::in_transaction).
     pub(super) async fn begin_sql(&self) -> Result<&str, tokio_postgres::Error> {
+        Ok(if self.prepare_for_transactions().await? { BEGIN } else { &self.setup().begin })
+    }
+
+    /// Returns the statements that configure a transaction, each after a semicolon.
+    pub(crate) fn local_settings(&self) -> String {
+        self.setup().settings.clone()
+    }
+
+    /// Returns whether the connection is direct.
+    async fn prepare_for_transactions(&self) -> Result<bool, tokio_postgres::Error> {
         let is_own = self.is_own().await?;
         if is_own && self.statement_cache.size() == 0 {
             // A named statement marks the connection as direct, so that its next user need not ask again.
             self.prepare_cached("SELECT 1").await?;
         }
-        Ok(if is_own { BEGIN } else { &self.setup().begin })
+        Ok(is_own)
     }
 
     /// Returns a caller that runs statements in a transaction that has begun.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
 use tokio_postgres::{Row, Transaction};
 
 use crate::error::{Error, Result};
@@ -23,14 +24,18 @@ const PIECE: usize = 50;
 /// No timeout ends a server's wait to write to a full Unix socket, or to a pooler.
 pub(super) async fn rows_in_pieces(tx: &Transaction<'_>, what: &str, query: &str) -> Result<Vec<Row>> {
     let failed = |error| Error::db(what, &error);
-    tx.batch_execute(&format!("DECLARE pieces NO SCROLL CURSOR FOR {query}")).await.map_err(failed)?;
+    let declare = format!("DECLARE pieces NO SCROLL CURSOR FOR {query}");
+    let fetch = format!("FETCH {PIECE} FROM pieces");
+    let (declared, mut piece) = join(tx.batch_execute(&declare), tx.query_typed(&fetch, &[])).await;
+    declared.map_err(failed)?;
     let mut rows = Vec::new();
     loop {
-        let piece = tx.query_typed(&format!("FETCH {PIECE} FROM pieces"), &[]).await.map_err(failed)?;
-        let is_last = piece.len() < PIECE;
-        rows.extend(piece);
+        let fetched = piece.map_err(failed)?;
+        let is_last = fetched.len() < PIECE;
+        rows.extend(fetched);
         if is_last {
             return Ok(rows);
         }
+        piece = tx.query_typed(&fetch, &[]).await;
     }
 }

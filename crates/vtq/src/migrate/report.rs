@@ -24,6 +24,15 @@ pub struct MigrateReport {
 }
 
 impl MigrateReport {
+    /// Adds the remarks that are new. An earlier step may have reported the same failure.
+    pub(super) fn add_remarks(&mut self, remarks: Vec<String>) {
+        for remark in remarks {
+            if !self.remarks.contains(&remark) {
+                self.remarks.push(remark);
+            }
+        }
+    }
+
     /// An empty report for a migration to `version`.
     pub(super) fn new(version: i32) -> Self {
         let (applied, recorded, remarks) = Default::default();

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join3;
+use futures_util::future::{OptionFuture, join, join_all, join3};
 use tokio::time::sleep;
+use tokio_postgres::Transaction;
 use vtq_connect::is_direct;
 
 use super::abandon::{ABANDON_AFTER, abandon_sql};
@@ -27,6 +28,8 @@ const SET_LIMITS: &str = "SELECT pg_catalog.set_config(name, {value}, false) FRO
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
 /// How often the tables are inspected. Queues that are created or renamed in the meantime need another round.
 const MAX_PLANS: usize = 3;
+/// How many queues are checked in one round trip. Their results must fit into a socket's buffer.
+const PIPELINE: usize = 50;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Runner<'a> {
@@ -65,10 +68,50 @@ impl<'a> Runner<'a> {
         }
         for step in Step::CLOSING {
             if let Next::Steps(per_queue) = self.finish(&step).await? {
-                self.finish_all(per_queue).await?;
+                let is_check = matches!(step, Step::RepairCatalog) && !self.report.installed_functions;
+                let left = if is_check { self.check_queues(per_queue).await } else { per_queue };
+                self.finish_all(left).await?;
             }
         }
         Ok(self.report.clone())
+    }
+
+    /// Repairs queues that probably need nothing, many in each round trip. Stops after an error, and returns the steps that are left.
+    async fn check_queues(&mut self, mut steps: Vec<Step>) -> Vec<Step> {
+        let mut failed = Vec::new();
+        while !steps.is_empty() && failed.is_empty() {
+            let some = steps.drain(..steps.len().min(PIPELINE)).collect();
+            let work = self.client.begin();
+            failed = self.pipeline(some).await;
+            work.end();
+        }
+        failed.extend(steps);
+        failed
+    }
+
+    /// Sends repairs without waiting for their results, and returns those that have failed.
+    ///
+    /// Each sends its statement and its COMMIT on its first poll, so each queue still has a separate transaction.
+    async fn pipeline(&mut self, steps: Vec<Step>) -> Vec<Step> {
+        let settings = format!("{}; {SHORT_WAIT}", self.client.local_settings());
+        let Ok(tx) = self.client.start_transaction().await else { return steps };
+        let repairs = steps.iter().map(|step| async {
+            let mut report = MigrateReport::new(newest_known());
+            let beginning = begin_step(&tx, &settings, self.owner.as_ref(), step);
+            let (_, repaired) = join(beginning, step.run(&tx, false, &mut report)).await;
+            repaired.map(|_| report.remarks)
+        });
+        let results = join_all(repairs).await;
+        // The last chained transaction is empty.
+        let _ = tx.rollback().await;
+        let mut failed = Vec::new();
+        for (step, result) in steps.into_iter().zip(results) {
+            match result {
+                Ok(remarks) => self.report.add_remarks(remarks),
+                Err(_) => failed.push(step),
+            }
+        }
+        failed
     }
 
     /// Repeats a step until it succeeds.
@@ -162,13 +205,7 @@ impl<'a> Runner<'a> {
         let pid = call::value(&tx, WHAT, "SELECT pg_backend_pid()", &[]).await?;
         let mut report = self.report.clone();
         let work = async {
-            // Concurrent migrations take turns.
-            let (abandon, lock) = (abandon_sql(), lock_sql());
-            step::run(&tx, &format!("{SETTINGS}; {abandon}; {LONG_WAIT}; SELECT {lock}; {SHORT_WAIT}"))
-                .await?;
-            if let Some(owner) = &self.owner {
-                owner.take_over(&tx, step).await?;
-            }
+            begin_step(&tx, LONG_WAIT, self.owner.as_ref(), step).await?;
             step.run(&tx, self.options.is_pgmq_wanted, &mut report).await
         };
         let next = tokio::select! {
@@ -197,6 +234,15 @@ impl<'a> Runner<'a> {
             error = self.waits.supervise(pid, &what) => Err(error),
         }
     }
+}
+
+/// Configures a step's transaction in one round trip. Concurrent migrations take turns, and `settings` limits that wait.
+async fn begin_step(tx: &Transaction<'_>, settings: &str, owner: Option<&Owner>, step: &Step) -> Result<()> {
+    let statements =
+        format!("{settings}; {SETTINGS}; {}; SELECT {}; {SHORT_WAIT}", abandon_sql(), lock_sql());
+    let take_over = OptionFuture::from(owner.map(|owner| owner.take_over(tx, step)));
+    let (locked, taken_over) = join(step::run(tx, &statements), take_over).await;
+    locked.and(taken_over.unwrap_or(Ok(())))
 }
 
 /// Runs a statement that allows no transaction, and therefore no SET LOCAL, without the limits of the role.

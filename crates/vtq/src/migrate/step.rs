@@ -3,7 +3,7 @@
 //! A step waits only for its first lock that a send needs. If another one is taken, the step is rolled back. It takes
 //! such locks in its last statement, with [`and_commit`]. No step takes locks for each of the queues.
 
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use tokio_postgres::Transaction;
 
 use super::abandon::rows_in_pieces;
@@ -186,18 +186,14 @@ async fn and_commit<T>(tx: &Transaction<'_>, statement: impl Future<Output = Res
     committed.map(|()| answer)
 }
 
-/// Runs a statement that returns remarks. An earlier step may have reported the same failure.
+/// Runs a statement that returns remarks.
 async fn repair(
     tx: &Transaction<'_>,
     statement: &str,
     params: Params<'_>,
     report: &mut MigrateReport,
 ) -> Result<()> {
-    for remark in and_commit(tx, call::values::<_, String>(tx, WHAT, statement, params)).await? {
-        if !report.remarks.contains(&remark) {
-            report.remarks.push(remark);
-        }
-    }
+    report.add_remarks(and_commit(tx, call::values(tx, WHAT, statement, params)).await?);
     Ok(())
 }
 
@@ -206,11 +202,17 @@ async fn step_per_queue(tx: &Transaction<'_>, queues: &str, step: fn(String) -> 
     rows.iter().map(|row| call::column(row, 0, WHAT).map(step)).collect::<Result<_>>().map(Next::Steps)
 }
 
-async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {
-    let history = History::load(tx).await?;
+/// Looks up what is installed, and fails if this program must not change it.
+async fn inspect(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<(History, Schema, pgmq::Layer)> {
+    let (history, schema, layer) =
+        join3(History::load(tx), Schema::load(tx), pgmq::Layer::load(tx, is_pgmq_wanted)).await;
+    let history = history?;
     history.check()?;
-    let schema = Schema::load(tx).await?;
-    pgmq::Layer::load(tx, is_pgmq_wanted).await?;
+    Ok((history, schema?, layer?))
+}
+
+async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {
+    let (history, schema, _) = inspect(tx, is_pgmq_wanted).await?;
     let (mut tables, mut migrations) = (Vec::new(), Vec::new());
     if schema != Schema::Ours || history.is_newer() || !history.has(FUNCTIONS_VERSION) {
         return Ok(Next::Plan { tables, migrations });
@@ -271,10 +273,7 @@ async fn add_index(tx: &Transaction<'_>, table: &str, index: &str, statement: &s
 }
 
 async fn install(tx: &Transaction<'_>, is_pgmq_wanted: bool, report: &mut MigrateReport) -> Result<Next> {
-    let history = History::load(tx).await?;
-    history.check()?;
-    let schema = Schema::load(tx).await?;
-    let layer = pgmq::Layer::load(tx, is_pgmq_wanted).await?;
+    let (history, schema, layer) = inspect(tx, is_pgmq_wanted).await?;
     if history.is_newer() {
         return keep_newer_schema(&history, layer, report).map(|()| Next::Nothing);
     }

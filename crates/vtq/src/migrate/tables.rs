@@ -33,15 +33,19 @@ pub(super) async fn run_migrations<C: GenericClient + Caller>(
             .await
             .map_err(|error| Error::db("migrate", &error))?;
     }
-    let mut is_table_missing = lacks_table_up_to(client, BASELINE_VERSION).await?;
+    let tables = MissingTables::load(client).await?;
+    let mut is_table_missing =
+        MIGRATIONS[..BASELINE_VERSION as usize].iter().any(|migration| tables.has_one_of(migration));
     for migration in MIGRATIONS {
         let Migration { version, name, .. } = *migration;
         // A recreated table has only its first columns. Later migrations are idempotent, and add the others again.
         let must_repeat = is_table_missing && version > BASELINE_VERSION;
         if history.has(version) {
-            let restored = restore_tables(client, migration).await?;
-            is_table_missing |= restored.is_some();
-            report.remarks.extend(restored);
+            if tables.has_one_of(migration) {
+                let restored = restore_tables(client, migration).await?;
+                is_table_missing |= restored.is_some();
+                report.remarks.extend(restored);
+            }
             if must_repeat {
                 catch_up(client, migration, "false").await?;
             }
@@ -70,21 +74,22 @@ pub(super) async fn online_migrations<C: Caller>(
     history: &History,
 ) -> Result<Vec<&'static Migration>> {
     let (offline, online) = MIGRATIONS.split_at(LAST_OFFLINE_VERSION as usize);
+    let tables = MissingTables::load(client).await?;
+    if offline.iter().any(|migration| !history.has(migration.version) || tables.has_one_of(migration)) {
+        return Ok(Vec::new());
+    }
+    let conditions: Vec<_> = online.iter().map(|migration| migration.is_there).collect();
+    let are_there: Vec<bool> =
+        call::value(client, WHAT, &format!("SELECT ARRAY[{}]", conditions.join(", ")), &[]).await?;
     let mut missing = Vec::new();
-    if offline.iter().all(|migration| history.has(migration.version))
-        && !lacks_table_up_to(client, LAST_OFFLINE_VERSION).await?
-    {
-        for migration in online {
-            let lacks_table = lacks_table(client, migration).await?;
-            // `run_migrations` restores the tables of a recorded migration. Later ones wait, because they may alter them.
-            if lacks_table && history.has(migration.version) {
-                break;
-            }
-            let is_there: bool =
-                call::value(client, WHAT, &format!("SELECT {}", migration.is_there), &[]).await?;
-            if lacks_table || !is_there {
-                missing.push(migration);
-            }
+    for (migration, is_there) in online.iter().zip(are_there) {
+        let lacks_table = tables.has_one_of(migration);
+        // `run_migrations` restores the tables of a recorded migration. Later ones wait, because they may alter them.
+        if lacks_table && history.has(migration.version) {
+            break;
+        }
+        if lacks_table || !is_there {
+            missing.push(migration);
         }
     }
     Ok(missing)
@@ -196,22 +201,23 @@ async fn restore_tables<C: GenericClient + Caller>(
     Ok((!restored.is_empty()).then(|| format!("{tables} was missing and has been recreated empty")))
 }
 
-async fn lacks_table_up_to<C: Caller>(client: &C, version: i32) -> Result<bool> {
-    for migration in MIGRATIONS.iter().filter(|migration| migration.version <= version) {
-        if lacks_table(client, migration).await? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
+/// The shared tables that the database lacks.
+struct MissingTables(Vec<String>);
 
-async fn lacks_table<C: Caller>(client: &C, migration: &Migration) -> Result<bool> {
-    for table in migration.files.iter().filter_map(File::table) {
-        if !has_table(client, table).await? {
-            return Ok(true);
-        }
+impl MissingTables {
+    async fn load<C: Caller>(client: &C) -> Result<Self> {
+        let tables: Vec<_> =
+            MIGRATIONS.iter().flat_map(|migration| migration.files).filter_map(File::table).collect();
+        call::values(client, WHAT, install::MISSING_TABLES, &[&tables]).await.map(Self)
     }
-    Ok(false)
+
+    fn has_one_of(&self, migration: &Migration) -> bool {
+        migration
+            .files
+            .iter()
+            .filter_map(File::table)
+            .any(|table| self.0.iter().any(|missing| missing == table))
+    }
 }
 
 async fn has_table<C: Caller>(client: &C, table: &str) -> Result<bool> {

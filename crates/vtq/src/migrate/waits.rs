@@ -21,15 +21,26 @@ pub(super) struct Waits<'a> {
     blockers: Vec<String>,
     /// Since when no step has made progress, and how long after that the next report is due.
     blocked: Option<(Instant, Duration)>,
+    /// Whether the blockers may have to be named after the next lock timeout. Most migrations never wait.
+    is_watching: bool,
 }
 
 impl<'a> Waits<'a> {
     pub(super) fn new(vtq: &'a Vtq, options: &'a MigrateOptions) -> Self {
-        Self { vtq, options, blockers: Vec::new(), blocked: None }
+        Self {
+            vtq,
+            options,
+            blockers: Vec::new(),
+            blocked: None,
+            is_watching: options.timeout < FIRST_REPORT,
+        }
     }
 
     /// Notes the blockers of a session whose waits have a lock timeout. It never returns.
     pub(super) async fn observe(&mut self, pid: i32) -> Error {
+        if !self.is_watching {
+            return std::future::pending().await;
+        }
         loop {
             self.look(pid).await;
         }
@@ -60,6 +71,7 @@ impl<'a> Waits<'a> {
 
     /// Records that a step is still blocked. Fails after the timeout.
     pub(super) fn go_on(&mut self, what: &str) -> Result<()> {
+        self.is_watching = true;
         let (since, report_after) = self.blocked.get_or_insert((Instant::now(), FIRST_REPORT));
         let blockers =
             if self.blockers.is_empty() { "another session".to_owned() } else { self.blockers.join(", ") };

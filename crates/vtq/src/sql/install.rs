@@ -167,6 +167,7 @@ SELECT to_regnamespace('vtq') IS NOT NULL,
     to_regclass('vtq._migration') IS NOT NULL OR to_regclass('vtq._queue') IS NOT NULL OR to_regproc('vtq.create_queue') IS NOT NULL,
     (SELECT c.relname::text FROM pg_class AS c WHERE c.relnamespace = to_regnamespace('vtq') ORDER BY c.relname LIMIT 1),
     (SELECT p.proname::text FROM pg_proc AS p WHERE p.pronamespace = to_regnamespace('vtq') ORDER BY p.proname LIMIT 1)";
+pub(crate) const MISSING_TABLES: &str = "SELECT t FROM unnest($1::text[]) AS t WHERE to_regclass(t) IS NULL";
 pub(crate) const HAS_TABLE: &str = "SELECT to_regclass($1) IS NOT NULL";
 
 /// Recognizes a queue's main table by a column that no other table has.
