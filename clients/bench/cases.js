@@ -38,6 +38,12 @@ const withSteps = (participant) => ({
   work: (slots) => ['-m', 'vtq', 'start', 'vtq_python_steps', ...flags(slots)],
 });
 const senders = [typescript, graphile, pgBoss, coroutines, pgQueuer];
+const distant = (ROUND_TRIP_MS, SLEEP_MS, jobs) => ({
+  name: `${ROUND_TRIP_MS} ms away, jobs of ${SLEEP_MS} ms`,
+  jobs,
+  env: { SLOTS: DEFAULT_SLOTS, SLEEP_MS, ROUND_TRIP_MS },
+  participants: [typescript, graphile],
+});
 
 export const cases = [
   { name: 'Single enqueue', jobs: 3000, env: { BULK: 1 }, participants: [...senders, procrastinate] },
@@ -60,6 +66,11 @@ export const cases = [
     env: { SLOTS: DEFAULT_SLOTS, SLEEP_MS: 5 },
     participants: [typescript, graphile, coroutines, threads, pgQueuer],
   },
+  distant(2, 0, 30_000),
+  distant(10, 0, 30_000),
+  distant(20, 0, 30_000),
+  distant(20, 20, 2500),
+  distant(80, 100, 500),
   {
     name: '200 slots',
     jobs: 50_000,

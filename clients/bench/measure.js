@@ -7,12 +7,16 @@
 //   work     Runs a worker with SLOTS slots until SIGTERM. A handler prints `first` for job 1, `last` for job N, and `ping`
 //            if n is negative. It then sleeps for SLEEP_MS. vtq's participants use their package's worker command instead.
 //   sql      Prints two lines: a statement that enqueues {"n": -1}, and a query that counts the unfinished jobs.
+//
+// ROUND_TRIP_MS adds a delay between the worker and the database.
 
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+
+import { delayed } from './delay.js';
 
 /** After a burst, a vtq worker polls for five seconds before it relies on notifications again. */
 const IDLE_MS = 6000;
@@ -35,7 +39,9 @@ export async function measureWorker({ program, work = () => [program[1], 'work']
   await db.query('VACUUM ANALYZE');
   await db.query('CHECKPOINT');
 
-  const worker = spawn(program[0], work(env.SLOTS), { env, stdio: ['ignore', 'pipe', 'inherit'], timeout: LIMIT_MS });
+  const distant = env.ROUND_TRIP_MS ? await delayed(db, env.ROUND_TRIP_MS) : undefined;
+  const workerEnv = { ...env, DATABASE_URL: distant?.url ?? env.DATABASE_URL };
+  const worker = spawn(program[0], work(env.SLOTS), { env: workerEnv, stdio: ['ignore', 'pipe', 'inherit'], timeout: LIMIT_MS });
   const exit = once(worker, 'exit');
   const lines = createInterface(worker.stdout)[Symbol.asyncIterator]();
   const timeOf = async (expected) => {
@@ -62,6 +68,7 @@ export async function measureWorker({ program, work = () => [program[1], 'work']
   } finally {
     worker.kill('SIGTERM');
     await exit;
+    distant?.proxy.close();
   }
 }
 
