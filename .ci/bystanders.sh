@@ -7,4 +7,5 @@ stage_bystanders() {
     step 'build the Rust worker' 15m cargo build --locked --features all-tests --example bystander
     step 'jobs of healthy workers beside faults' 30m env VTQ_CLIENTS="$cache/clients" \
         VTQ="$(target_dir)/debug/vtq" tests/bystanders/run
+    step 'a distant database' 10m env VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/bystanders/run distance
 }

@@ -150,7 +150,7 @@ BEGIN
             FROM (
                 SELECT FROM vtq.%1$I AS m
                 WHERE m.priority = l.priority AND m.ready_at BETWEEN vtq._low_water_at(%1$L, l.priority) AND $4
-                    AND vtq._state(m, %1$L, $3, $2) = 'ready'
+                    AND vtq._state(m, %1$L, $3, $2) = 'ready' AND NOT %2$s
                 ORDER BY m.ready_at, m.msg_id
                 LIMIT $5
             ) AS counted
@@ -158,7 +158,7 @@ BEGIN
         WHERE overdue.ct > 0
         ORDER BY l.position
         LIMIT 1
-    $sql$, queue)
+    $sql$, queue, vtq._has_isolation_sql(queue, vtq._skipped_isolations()))
     USING setting.priorities, at, setting.max_attempts::integer, at - age, qty;
 END;
 $$;

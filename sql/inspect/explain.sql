@@ -94,6 +94,13 @@ BEGIN
             ELSE vtq._explain_state(setting, m.state, m.next_at, m.vt, m.deadline, m.is_leased AND NOT m.is_interrupted, at)
         END || CASE
             WHEN m.state = 'ready' AND m.awaits_turn THEN vtq._explain_isolation()
+            WHEN m.state = 'ready' AND (m.is_suspect OR m.is_leased) THEN coalesce((
+                SELECT CASE s.isolation
+                    WHEN 'only_suspect' THEN '. Two workers have died with it, so it waits for a worker without another suspect'
+                    WHEN 'worker' THEN '. It may have crashed a worker, so it waits for a worker that can run it alone'
+                END
+                FROM vtq._describe_suspects(queue, ARRAY[m.msg_id], true, true) AS s
+            ), '')
             WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder > 0 AND NOT waits_for_dlq THEN
                 '; its previous delivery recorded no outcome, so it may have crashed a worker'
             WHEN m.state IN ('delayed', 'retrying', 'waiting') AND history -> -1 ->> 'reason' = vtq._postponement_reason() THEN

@@ -40,7 +40,13 @@ DECLARE
     aged integer[] := '{}';
     i integer;
     due_by timestamptz;
-    picked record;
+    tids tid[];
+    picked_ids bigint[];
+    has_lapsed boolean;
+    -- Null for a reader that takes any number of suspects: see sql/core/recovery.sql.
+    skips_suspects boolean := vtq._skipped_isolations() <> '{}';
+    has_suspects boolean;
+    is_last boolean;
 BEGIN
     -- 1. Check the arguments, the pause and the limits of the queue.
     SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging, q.paused_until,
@@ -108,24 +114,33 @@ BEGIN
     FOR pass IN 1..cardinality(aged) + cardinality(setting.priorities) LOOP
         i := coalesce(aged[pass], pass - cardinality(aged));
         due_by := CASE WHEN aged[pass] IS NULL THEN started ELSE started - setting.aging END;
-        SELECT array_agg(p.ctid) AS tids, array_agg(p.msg_id) AS msg_ids, bool_or(p.has_lapsed) AS has_lapsed
-        INTO picked
-        FROM (
-            SELECT m.ctid, m.msg_id, vtq._is_leased(m) AS has_lapsed
-            FROM vtq."QUEUE" AS m
-            WHERE vtq._is_next_in_line(m, setting.priorities[i], due_by, after_ready_at[i], after_msg_id[i], started)
-                AND vtq._is_deliverable(m, 'QUEUE', setting.max_attempts, started)
-            ORDER BY m.ready_at, m.msg_id
-            LIMIT wanted
-            FOR UPDATE SKIP LOCKED
-        ) AS p;
-        CONTINUE WHEN picked.tids IS NULL;
+        IF skips_suspects IS NOT TRUE THEN
+            SELECT array_agg(p.ctid), array_agg(p.msg_id), bool_or(p.has_lapsed), bool_or(p.is_suspect)
+            INTO tids, picked_ids, has_lapsed, has_suspects
+            FROM (
+                SELECT m.ctid, m.msg_id, vtq._is_leased(m) AS has_lapsed, m.is_suspect
+                FROM vtq."QUEUE" AS m
+                WHERE vtq._is_next_in_line(m, setting.priorities[i], due_by, after_ready_at[i], after_msg_id[i], started)
+                    AND vtq._is_deliverable(m, 'QUEUE', setting.max_attempts, started)
+                ORDER BY m.ready_at, m.msg_id
+                LIMIT wanted
+                FOR UPDATE SKIP LOCKED
+            ) AS p;
+        END IF;
+        -- This is a separate statement, so that ordinary reads need not prepare its expressions.
+        IF skips_suspects OR skips_suspects IS NOT NULL AND (has_lapsed OR has_suspects) AND wanted > 1 THEN
+            SELECT p.* INTO tids, picked_ids, has_lapsed, is_last
+            FROM vtq._pick_among_suspects(
+                'QUEUE', setting.priorities[i], due_by, after_ready_at[i], after_msg_id[i], started, setting.max_attempts, wanted
+            ) AS p;
+        END IF;
+        CONTINUE WHEN tids IS NULL;
 
-        IF picked.has_lapsed THEN
+        IF has_lapsed THEN
             -- These leases expired without an outcome: the worker crashed or stalled.
             PERFORM vtq._record_lapses('QUEUE', array_agg(m.msg_id), array_agg(started))
             FROM vtq."QUEUE" AS m
-            WHERE m.ctid = ANY (picked.tids) AND vtq._is_leased(m);
+            WHERE m.ctid = ANY (tids) AND vtq._is_leased(m);
         END IF;
 
         RETURN QUERY
@@ -144,7 +159,7 @@ BEGIN
                 is_suspect = m.is_suspect OR vtq._may_have_crashed_worker(m),
                 -- If this changes nothing, the update touches no index (HOT).
                 is_key_free = m.is_key_free OR m.unique_until IS NOT DISTINCT FROM 'started'
-            WHERE m.ctid = ANY (picked.tids)
+            WHERE m.ctid = ANY (tids)
             RETURNING m.msg_id, m.read_ct, vtq._attempt(m), m.ready_at, m.enqueued_at, m.last_read_at, m.vt, m.headers,
                 coalesce(m.message, 'null'), m.priority,
                 CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._effective_timeout(m.policy, setting.timeout) END,
@@ -153,9 +168,9 @@ BEGIN
         )
         SELECT l.* FROM leased AS l ORDER BY l.ready_at, l.msg_id;
         IF setting.is_limited THEN
-            leased_ids := leased_ids || picked.msg_ids;
+            leased_ids := leased_ids || picked_ids;
         END IF;
-        wanted := wanted - cardinality(picked.tids);
+        wanted := CASE WHEN is_last THEN 0 ELSE wanted - cardinality(tids) END;
         EXIT WHEN wanted = 0;
     END LOOP;
     IF setting.is_limited THEN
@@ -180,7 +195,7 @@ BEGIN
             FROM vtq."QUEUE" AS m
             WHERE vtq._is_next_in_line(m, l.priority, started, after_ready_at[l.n], after_msg_id[l.n], started)
             ORDER BY m.ready_at, m.msg_id
-            LIMIT CASE WHEN wanted = 0 THEN 100 END
+            LIMIT CASE WHEN wanted = 0 OR skips_suspects THEN 100 END
         ) AS f
         WHERE (wanted > 0 OR f.lane IS NOT NULL) AND NOT f.is_ready
     ) THEN

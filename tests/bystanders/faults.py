@@ -1,5 +1,7 @@
 """The faults. Each function starts the bystanders, injects its fault for some seconds, and waits for the effects."""
 
+import json
+import math
 import os
 import signal
 import subprocess
@@ -16,6 +18,7 @@ from proxy import Proxy
 KINDS = ("pipe", "python", "rust")
 # After a stall, expired leases are extended by 10 s. A worker that fails to renew them loses them only then.
 AFTERMATH = 12
+BACKLOG = 100
 ALL_TABLES = """
 SELECT string_agg(oid::regclass::text, ', ') FROM pg_class WHERE relnamespace = 'vtq'::regnamespace AND relkind IN ('r', 'p')
 """
@@ -52,6 +55,29 @@ def kill_twice(fleet: Fleet, seconds: float) -> None:
     fleet.start_bystanders()
     fleet.kill(heir)
     sleep(seconds)
+
+
+def recover(fleet: Fleet, seconds: float, survivors: int, max_attempts: int = 5, is_limited: bool = False) -> None:
+    """Kills workers until their jobs are suspects. Those must keep their place in front of a backlog, and spend no quota."""
+    for kill_ct in range(1, min(max_attempts - 1, 2) + 1):
+        victim = start_victim(fleet, max_attempts) if kill_ct == 1 else fleet.start_worker()
+        until("the jobs to start", lambda count=kill_ct * SLOTS: len(fleet.starts()) == count)
+        fleet.kill(victim)
+    until("the leases to expire", lambda: not fleet.values("SELECT 1 FROM vtq.quiet WHERE vt > now()"))
+    if is_limited:
+        # A worker that is refused the permit uses one delivery.
+        rate = {"limit": BACKLOG + SLOTS + (survivors - 1) * SLOTS // 2, "interval": "1 day"}
+        fleet.values("SELECT vtq.set_queue('quiet', %s::jsonb)", json.dumps({"rate": rate}))
+    for _ in range(BACKLOG):
+        fleet.send("quiet", "short")
+    for _ in range(survivors):
+        fleet.start_worker()
+    fleet.start_stream()
+    sleep(3)
+    fleet.tally.began_at = time.time()
+    sleep(seconds)
+    if fleet.values("SELECT msg_id FROM vtq.quiet WHERE ready_at > enqueued_at"):
+        raise Unfinished("suspects have lost their place")
 
 
 def freeze(fleet: Fleet, seconds: float) -> None:
@@ -144,6 +170,14 @@ FAULTS = {
     "killed": Fault(kill, leases=(3,)),
     "killed-twice": Fault(kill_twice, leases=(3,)),
     "killed-2-attempts": Fault(partial(kill, max_attempts=2), leases=(3,)),
+    "single": Fault(partial(recover, survivors=1), leases=(2,)),
+    "single-rate": Fault(partial(recover, survivors=1, is_limited=True), leases=(2,)),
+    # Last attempts stop a single worker's other queues.
+    "single-2-attempts": Fault(
+        partial(recover, survivors=1, max_attempts=2, is_limited=True), leases=(1,), wait_limit=math.inf
+    ),
+    "pair-rate": Fault(partial(recover, survivors=2, is_limited=True), leases=(2,)),
+    "pair-2-attempts": Fault(partial(recover, survivors=2, max_attempts=2, is_limited=True), leases=(2,)),
     "poison": Fault(poison, leases=(3,)),
     "frozen": Fault(freeze, leases=(0.5, 1.1, 3)),
     "lock-exclusive": Fault(lock),

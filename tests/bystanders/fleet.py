@@ -159,6 +159,10 @@ class Fleet(ExitStack):
             with suppress(psycopg.errors.DeadlockDetected):
                 self.send("busy", "short", max_attempts=1)
 
+    def start_stream(self) -> None:
+        self.sender.start()
+        self.callback(self.end_stream)
+
     def end_stream(self) -> None:
         self.is_ending.set()
         self.sender.join()
@@ -174,8 +178,7 @@ class Fleet(ExitStack):
         """Starts three workers, their long jobs, and the stream."""
         for _ in range(3):
             self.start_worker()
-        self.sender.start()
-        self.callback(self.end_stream)
+        self.start_stream()
         sleep(2)
         self.until_started([self.send(queue, "long") for queue in QUEUES * 4])
         sleep(3)

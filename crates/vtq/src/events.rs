@@ -197,6 +197,8 @@ catalog! {
             { "circuit breaker closed" [" for queue {queue} after {after}"] };
         QUEUES_CHANGED: "queues_changed", Info, [added, removed],
             { "queues that match the patterns" [": {changes}" or " have changed"] };
+        STATEMENT_FAILED: "statement_failed", Warn, [queue, error],
+            "a statement that supports reads has failed, and the worker reads without it";
         SEARCH_FAILED: "search_failed", Warn, [error], "cannot list the queues that match the patterns";
         OPTIONS_CONFLICT: "options_conflict", Warn, [queue, option],
             "two job types of a queue have set different values for an option";

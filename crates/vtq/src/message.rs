@@ -67,11 +67,9 @@ pub struct Message {
     pub(crate) max_attempts: i32,
     /// How many deliveries expired before their start was recorded. Workers look it up for suspects only.
     pub(crate) unstarted_ct: i32,
-    /// How many of the last two deliveries in a row ended with their worker. Workers look it up for suspects only.
-    pub(crate) lapsed_ct: i32,
-    /// How many handler processes have crashed while they ran it. Workers look it up for suspects only.
-    pub(crate) crash_ct: i32,
-    /// Whether one of them ran no other job at that time. Workers look it up for suspects only.
+    /// Workers look it up for suspects only.
+    pub(crate) isolation: Isolation,
+    /// Whether it has crashed a handler process that ran no other job. Workers look it up for suspects only.
     pub(crate) has_crashed_alone: bool,
     /// When the message expires, by this machine's clock. Workers look it up for suspects only.
     pub(crate) expires_at: Option<Instant>,
@@ -101,6 +99,17 @@ fn borrow_kind(headers: &RawValue) -> Option<Cow<'_, str>> {
         vtq_kind: Cow<'a, str>,
     }
     serde_json::from_str::<Headers<'_>>(headers.get()).ok().map(|headers| headers.vtq_kind)
+}
+
+/// What a message has for itself while it runs, in ascending order. `vtq._isolation` decides it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Isolation {
+    None,
+    /// It runs in an extra handler process.
+    Process,
+    /// It runs beside ordinary messages, while its worker takes no other message of this or the next level.
+    OnlySuspect,
+    Worker,
 }
 
 impl Message {
@@ -214,8 +223,7 @@ impl Message {
             is_suspect: false,
             max_attempts: 5,
             unstarted_ct: 0,
-            lapsed_ct: 0,
-            crash_ct: 0,
+            isolation: Isolation::None,
             has_crashed_alone: false,
             expires_at: None,
             parsed_kind: None,
@@ -249,8 +257,7 @@ impl Message {
             is_suspect: row.try_get(11)?,
             max_attempts: 0,
             unstarted_ct: 0,
-            lapsed_ct: 0,
-            crash_ct: 0,
+            isolation: Isolation::None,
             has_crashed_alone: false,
             expires_at: None,
             parsed_kind: None,

@@ -10,6 +10,7 @@ pub(crate) mod result;
 pub(crate) mod send;
 pub(crate) mod settle;
 pub(crate) mod step;
+pub(crate) mod suspects;
 
 use std::slice::from_ref;
 use std::time::Duration;

@@ -298,6 +298,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/progress",
     "core/check",
     "core/read",
+    "core/recovery",
     "core/removal",
     "core/results",
     "core/row",
@@ -480,8 +481,9 @@ pub(crate) const CLAIM: &str = concat!(
     "SELECT ",
     columns!(),
     ", true AS has_lane, (SELECT max_attempts::integer FROM vtq._queue WHERE queue = $1) \
-FROM vtq.read($1, $2, $3, $4, $5, $6)"
+FROM vtq.read($1, $2, $3, $4, $5, vtq._limit_suspects($6, $9, $10))"
 );
+pub(crate) const DESCRIBE_SUSPECTS: &str = "SELECT * FROM vtq._describe_suspects($1, $2, false, $3)";
 
 /// Direct calls of the per-queue functions that the public functions delegate to. They save one plan per call and one
 /// copy per row. They take the same parameters as the public functions, but ignore the queue name (`$1`) and any
@@ -508,25 +510,9 @@ pub(crate) mod per_queue {
     pub(crate) fn claim(queue: &QueueName, function: &str) -> String {
         let columns = columns!();
         format!(
-            "SELECT {columns}, has_lane, max_attempts FROM vtq.\"_{queue}.{function}\"($2, $3, $4, $5, vtq._as_worker($6, $7)) \
+            "SELECT {columns}, has_lane, max_attempts \
+             FROM vtq.\"_{queue}.{function}\"($2, $3, $4, $5, vtq._as_worker(vtq._limit_suspects($6, $9, $10), $7)) \
              WHERE NOT EXISTS (SELECT FROM vtq.\"{queue}\" WHERE false) AND (statement_timestamp() > $8) IS NOT TRUE"
-        )
-    }
-
-    /// Reads the tables directly. Its only parameter is an array of message ids.
-    ///
-    /// The third column has whether each of the last two deliveries ended with its worker, the latest first. It omits
-    /// releases, which do not show that a message is harmless, unless a crashed handler process may have caused them.
-    pub(crate) fn suspects(queue: &QueueName) -> String {
-        format!(
-            "SELECT m.msg_id, m.unstarted_ct::integer, \
-                 ARRAY(SELECT a.outcome IN ('abandoned', 'never_started') FROM vtq.\"{queue}_attempts\" AS a \
-                     WHERE a.msg_id = m.msg_id AND a.read_ct > coalesce(m.stopped_read_ct, 0) \
-                     AND (a.outcome <> 'released' OR m.crash_ct > 0 AND a.read_ct <= m.started_read_ct) \
-                     ORDER BY a.read_ct DESC LIMIT 2), \
-                 CASE WHEN isfinite(m.expires_at) THEN extract(epoch FROM m.expires_at - clock_timestamp())::float8 END, \
-                 coalesce(m.crash_ct, 0), m.has_crashed_alone IS TRUE \
-             FROM vtq.\"{queue}\" AS m WHERE m.msg_id = ANY ($1)"
         )
     }
 
@@ -583,7 +569,7 @@ pub(crate) const RECORD_STUCK_HANDLERS: &str = "SELECT vtq._record_stuck_handler
 pub(crate) const BREAKER_PROBE: &str = "SELECT * FROM vtq._breaker_probe($1, $2, $3, $4, $5)";
 pub(crate) const BREAKER_CLOSED: &str = "SELECT vtq._breaker_closed($1, $2)";
 pub(crate) const ADMIT_ARRIVALS: &str = "SELECT vtq._admit_arrivals($1)";
-pub(crate) const OVERDUE: &str = "SELECT * FROM vtq._overdue($1, $2, $3)";
+pub(crate) const OVERDUE: &str = "SELECT * FROM vtq._overdue($1, $2, vtq._limit_suspects($3, $4, $5))";
 /// Processes a batch in one transaction. Rows are locked in `msg_id` order, and returned in input order.
 macro_rules! each_lease {
     ($answer:literal, $call:literal) => {

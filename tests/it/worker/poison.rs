@@ -57,7 +57,7 @@ async fn slow_poison_message_is_the_only_dead_letter() {
     until("the crash", async || crash.available_permits() == 1).await;
     assert_eq!((started(&worker), worker.health.condition()), (1, Condition::Working));
     worker.kill();
-    let poison = fixture.number("UPDATE vtq.q SET vt = now() WHERE vt <> ready_at RETURNING msg_id").await;
+    let poison = fixture.number("UPDATE vtq.q SET vt = now() WHERE vt > now() RETURNING msg_id").await;
 
     let heir = fixture.start(handler_fn(|_, _| async {}), |builder| builder.visibility_timeout(LONG_LEASE));
     until("the queue to be empty", async || fixture.live().await == 0).await;
@@ -69,16 +69,17 @@ async fn slow_poison_message_is_the_only_dead_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_crash_makes_the_isolation_complete_even_if_no_start_was_recorded() {
+async fn third_crash_makes_the_isolation_complete_even_if_no_start_was_recorded() {
     let fixture = after_a_crash(10, 2).await;
-    let unstarted = "SELECT count(*) FROM vtq.read('q', '1 ms', 100, holder => 99); SELECT pg_sleep(0.002)";
-    fixture.client.batch_execute(unstarted).await.unwrap();
+    let unstarted = "SELECT count(*) FROM vtq.read('q', '1 ms', 100, holder => 99); SELECT pg_sleep(0.002);";
+    fixture.client.batch_execute(&unstarted.repeat(2)).await.unwrap();
     let crash = Arc::new(Semaphore::new(0));
 
     let worker = fixture.start(slow_poison(crash.clone()), |builder| builder.visibility_timeout(LONG_LEASE));
     until("the crash", async || crash.available_permits() == 1).await;
 
-    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE vt <> ready_at").await, 1);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE vt > now()").await, 1);
+    assert_eq!(isolated(&worker), 1);
     worker.kill();
 }
 
@@ -203,14 +204,15 @@ async fn one_of_three_workers_keeps_reading_while_suspects_are_isolated() {
     let isolated_ct = || workers.iter().map(isolated).sum::<usize>();
     until("two isolations", async || isolated_ct() == 2).await;
     let refused = "SELECT count(*) FROM vtq.q_attempts
-        WHERE reason = vtq._postponement_reason() AND started_at > (SELECT max(isolating_since) FROM vtq._worker)";
-    until("the third worker to be refused", async || fixture.number(refused).await > 0).await;
+        WHERE reason LIKE 'too many other workers%'";
+    until("a worker to be refused", async || fixture.number(refused).await > 0).await;
 
     fixture.number("SELECT vtq.send('other', '1')").await;
 
     until("the other job", async || fixture.number("SELECT count(*) FROM vtq.other_archive").await == 1)
         .await;
     assert_eq!(isolated_ct(), 2);
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE ready_at = enqueued_at").await, 4);
     gate.add_permits(4);
     until("every suspect", async || fixture.archived().await == 4).await;
     assert_eq!(isolated_ct(), 4);
@@ -228,4 +230,56 @@ async fn isolation_of_a_crashed_worker_counts_for_at_most_one_lease() {
     let brief = "SELECT count(*) FROM vtq._worker WHERE isolating_until <= clock_timestamp() + '1 s'";
     assert_eq!(fixture.number(brief).await, 1);
     worker.kill();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_two_crashes_suspects_run_one_by_one_beside_other_jobs() {
+    let fixture = after_a_crash(5, 3).await;
+    fixture.client.batch_execute("SELECT vtq.read('q', '1 ms', 9); SELECT pg_sleep(0.002)").await.unwrap();
+    let gate = Arc::new(Semaphore::new(0));
+    let for_suspects = gate.clone();
+    let handler = handler_fn(move |message: Message, _| {
+        let gate = for_suspects.clone();
+        async move {
+            if message.is_suspect {
+                gate.acquire().await.unwrap().forget();
+            }
+        }
+    });
+    let worker = fixture.start(handler, |builder| builder.visibility_timeout(LONG_LEASE));
+
+    for suspect in 1..=3 {
+        let running =
+            "SELECT coalesce(string_agg(msg_id::text, ' '), '') FROM vtq.q WHERE is_suspect AND vt > now()";
+        until("the next suspect", async || fixture.text(running).await == suspect.to_string()).await;
+        fixture.send_all(0..20).await;
+        until("the other jobs", async || fixture.live().await == 4 - suspect).await;
+        assert_eq!(fixture.text(running).await, suspect.to_string());
+        gate.add_permits(1);
+    }
+
+    until("the last suspect", async || fixture.live().await == 0).await;
+    assert_eq!(fixture.number("SELECT max(read_ct)::bigint FROM vtq.q_archive").await, 3);
+    assert_eq!(isolated(&worker), 0);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_two_crashes_each_worker_takes_one_suspect() {
+    let fixture = Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await;
+    let gate = Arc::new(Semaphore::new(0));
+    let workers = [(); 3].map(|()| fixture.start(gated(gate.clone()), |builder| builder));
+    until("the workers to listen", async || fixture.number("SELECT count(*) FROM vtq._sleeper").await == 3)
+        .await;
+
+    let two_crashes = "SELECT vtq.send_batch('q', '{1,2,3,4,5}');
+        SELECT vtq.read('q', '1 ms', 9); SELECT pg_sleep(0.002); SELECT vtq.read('q', '1 s', 9)";
+    fixture.client.batch_execute(two_crashes).await.unwrap();
+
+    until("each to have one", async || workers.iter().all(|worker| started(worker) == 1)).await;
+    gate.add_permits(5);
+    until("every suspect", async || fixture.archived().await == 5).await;
+    for worker in workers {
+        worker.stop().await;
+    }
 }

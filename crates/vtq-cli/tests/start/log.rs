@@ -204,3 +204,23 @@ async fn dead_letters_are_logged_as_errors() {
         assert_eq!(line["level"], "error", "{line}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn permanent_error_of_a_statement_that_supports_reads_is_logged_once() {
+    let world = World::new().await;
+    let damage = "DROP FUNCTION vtq._probe_locks, vtq._describe_deliveries;
+        SELECT vtq.send('q', '1', group_key => 'a') FROM generate_series(1, 3)";
+    world.client.batch_execute(damage).await.unwrap();
+
+    let ended = world.once(&["--exec", "true"]).await;
+
+    assert_eq!(world.count("vtq.q_archive").await, 3, "{}", ended.stderr);
+    for function in ["_probe_locks", "_describe_deliveries"] {
+        assert_eq!(
+            ended.stderr.lines().filter(|line| line.contains(function)).count(),
+            1,
+            "{}",
+            ended.stderr
+        );
+    }
+}

@@ -35,7 +35,7 @@ FROM (
         WHEN pg_relation_size('vtq._batch_count', 'main') = 0 THEN true
         ELSE vtq._queues_with_batches(ARRAY[$1]) = '{{}}'
     END AND EXISTS (
-        SELECT FROM vtq._sleeper AS s WHERE s.queue = '{queue}' AND s.worker_id = $9 AND s.until > statement_timestamp()
+        SELECT FROM vtq._sleeper AS s WHERE s.queue = '{queue}' AND s.worker_id = $11 AND s.until > statement_timestamp()
     ) AS has_outlook
 ) AS g
 CROSS JOIN LATERAL (
@@ -67,7 +67,9 @@ pub(super) fn decode(row: &Row, what: &str) -> Result<Option<Vec<Upcoming>>> {
 mod tests {
     use vtq_dev::Cluster;
 
+    use crate::message::Isolation;
     use crate::queue::read::{ClaimForm, ClaimTerms, ReadOptions, claim};
+    use crate::queue::suspects::SuspectTerms;
     use crate::{QueueOptions, Vtq};
 
     #[tokio::test]
@@ -86,6 +88,7 @@ mod tests {
                 worker_id: "w",
                 form: ClaimForm::WithOutlook,
                 deadline: None,
+                suspects: SuspectTerms { max_isolation: Isolation::Worker, has_extra_processes: false },
             };
             let options = ReadOptions::new().qty(10).visibility_timeout(std::time::Duration::from_secs(600));
             let found = claim(&client, &"q".parse().unwrap(), &options, terms).await.unwrap();

@@ -1,7 +1,7 @@
 //! Reading and peeking.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 
@@ -9,6 +9,7 @@ use crate::error::{Error, Result};
 use crate::message::{Message, MessageId};
 use crate::name::QueueName;
 use crate::queue::outlook::{self, Upcoming};
+use crate::queue::suspects::SuspectTerms;
 use crate::sql;
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
@@ -136,6 +137,8 @@ pub(crate) enum ClaimForm {
 pub(crate) struct Claim {
     pub(crate) claimed: Vec<Claimed>,
     pub(crate) outlook: Option<Vec<Upcoming>>,
+    /// Why the claim had to do without the outlook.
+    pub(crate) outlook_error: Option<Error>,
 }
 
 /// What a worker's claim has beyond the options of a read.
@@ -146,6 +149,7 @@ pub(crate) struct ClaimTerms<'a> {
     pub(crate) form: ClaimForm,
     /// A claim that reaches the server after this time returns no messages.
     pub(crate) deadline: Option<DateTime<Utc>>,
+    pub(crate) suspects: SuspectTerms,
 }
 
 /// Reads for a worker: after its read positions, and with its number as the holder.
@@ -153,7 +157,7 @@ pub(crate) async fn claim<C: Caller>(
     client: &C,
     queue: &QueueName,
     options: &ReadOptions,
-    ClaimTerms { positions, holder, worker_id, form, deadline }: ClaimTerms<'_>,
+    ClaimTerms { positions, holder, worker_id, form, deadline, suspects }: ClaimTerms<'_>,
 ) -> Result<Claim> {
     let (statement, lock_timeout) = match form {
         ClaimForm::Plain => (sql::per_queue::claim(queue, "read"), None),
@@ -173,6 +177,8 @@ pub(crate) async fn claim<C: Caller>(
         &holder,
         &lock_timeout,
         &deadline,
+        &suspects.skipped(),
+        &suspects.has_extra_processes,
         &worker_id,
     ];
     let params = if form == ClaimForm::WithOutlook { params } else { &params[..params.len() - 1] };
@@ -187,8 +193,10 @@ pub(crate) async fn claim<C: Caller>(
         }
         // The outlook needs more objects than a read. The server rejects such a statement before it leases a message.
         Err(error) if form == ClaimForm::WithOutlook && !error.is_retryable() => {
-            let terms = ClaimTerms { positions, holder, worker_id, form: ClaimForm::Plain, deadline };
-            return Box::pin(claim(client, queue, options, terms)).await;
+            let terms =
+                ClaimTerms { positions, holder, worker_id, form: ClaimForm::Plain, deadline, suspects };
+            let plain = Box::pin(claim(client, queue, options, terms)).await?;
+            return Ok(Claim { outlook_error: Some(error), ..plain });
         }
         Err(error)
             if form == ClaimForm::Plain && (error.is_missing_function() || error.is_missing_column()) =>
@@ -205,7 +213,7 @@ pub(crate) async fn claim<C: Caller>(
         claimed.push(Claimed::new(message, call::column(&row, HAS_LANE, &what)?));
     }
     sort_by_due_time(&mut claimed);
-    Ok(Claim { claimed, outlook })
+    Ok(Claim { claimed, outlook, outlook_error: None })
 }
 
 /// Looks up the keys, the start of the wait and the earlier run time of the messages that need it.
@@ -230,28 +238,6 @@ pub(crate) async fn look_up<C: Caller>(client: &C, queue: &QueueName, claimed: &
         one.has_lane = call::column(row, 2, &what)?;
         one.due_since = call::column::<Option<_>>(row, 4, &what)?.unwrap_or(one.due_since);
         one.earlier_run = Duration::try_from_secs_f64(call::column(row, 5, &what)?).unwrap_or_default();
-    }
-    Ok(())
-}
-
-/// Adds what decides how strictly each of these suspects is isolated.
-pub(crate) async fn look_up_suspects<C: Caller>(
-    client: &C,
-    queue: &QueueName,
-    mut suspects: HashMap<MessageId, &mut Message>,
-) -> Result<()> {
-    let what = format!("look up suspects in queue `{queue}`");
-    let ids: Vec<MessageId> = suspects.keys().copied().collect();
-    for row in call::rows(client, &what, &sql::per_queue::suspects(queue), &[&ids]).await? {
-        let Some(message) = suspects.get_mut(&call::column(&row, 0, &what)?) else { continue };
-        let lapses: Vec<bool> = call::column(&row, 2, &what)?;
-        let expires_in =
-            call::column::<Option<f64>>(&row, 3, &what)?.and_then(|s| Duration::try_from_secs_f64(s).ok());
-        message.unstarted_ct = call::column(&row, 1, &what)?;
-        message.lapsed_ct = lapses.into_iter().take_while(|has_lapsed| *has_lapsed).count() as i32;
-        message.crash_ct = call::column(&row, 4, &what)?;
-        message.has_crashed_alone = call::column(&row, 5, &what)?;
-        message.expires_at = expires_in.and_then(|time| Instant::now().checked_add(time));
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use crate::worker::log::Events;
 use crate::worker::mutex::lock;
 use crate::worker::notice;
 use crate::worker::plans::CachedPlans;
+use crate::worker::shared::distance::RoundTrip;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
 use crate::worker::stall::Statement;
@@ -111,6 +112,8 @@ pub(super) struct Session {
     asked_at: Mutex<Moment>,
     /// How long the last statement took, unless a lock has delayed it.
     last_took: Mutex<Duration>,
+    /// Only the fetcher measures it.
+    pub(super) round_trip: RoundTrip,
     /// A time of the server, and when the statement that returned it was sent.
     server_clock: Option<(DateTime<Utc>, Moment)>,
     /// When a statement that met a stall was sent. Cleared by `take_outage`.
@@ -219,6 +222,7 @@ impl Session {
             open: None,
             asked_at: Mutex::new(Moment::now()),
             last_took: Mutex::default(),
+            round_trip: RoundTrip::default(),
             server_clock: None,
             stalled_at: Mutex::default(),
             lost_at: None,

@@ -47,6 +47,8 @@ mod privileges;
 #[cfg(feature = "all-tests")]
 mod progress;
 #[cfg(feature = "all-tests")]
+mod recovery;
+#[cfg(feature = "all-tests")]
 mod repair;
 #[cfg(feature = "all-tests")]
 mod schedule;

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use crate::message::Isolation;
 use crate::queue::read::Claimed;
 use crate::queue::settle::LeaseState;
 use crate::worker::attempt::{Attempt, Event, Rules};
 use crate::worker::handler::record::AttemptRecord;
+use crate::worker::run::POSTPONEMENT;
 use crate::worker::shared::held::HeldDelivery;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::slots::Delivery;
@@ -16,8 +18,14 @@ const PREFETCH_WAIT: Duration = Duration::from_secs(2);
 /// The same limit for a message on its last attempt, which a crash would dead-letter.
 const LAST_ATTEMPT_WAIT: Duration = Duration::from_secs(1);
 
-/// Registers the messages of a read as held deliveries, and queues them for a slot.
-pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, leased_at: Moment) {
+/// Registers the messages of a read as held deliveries, and queues them for a slot. `max_isolation` is what the read was told.
+pub(super) fn accept(
+    shared: &Shared,
+    queue: usize,
+    claimed: Vec<Claimed>,
+    leased_at: Moment,
+    max_isolation: Isolation,
+) {
     let pool = &shared.capsules[shared.queues[queue].source.capsule];
     let (leased_for, read_at) = (shared.visibility_timeout(queue), Instant::now());
     let mut accepted = Vec::with_capacity(claimed.len());
@@ -57,6 +65,16 @@ pub(super) fn accept(shared: &Shared, queue: usize, claimed: Vec<Claimed>, lease
                 shared.apply(&attempt, Event::Release(why));
                 continue;
             }
+        }
+        if message.isolation > max_isolation {
+            // The queue has the read function of an earlier release, which would return a released suspect immediately.
+            shared.apply(&attempt, Event::Postpone(POSTPONEMENT));
+            continue;
+        }
+        // Another shard may have returned a suspect at the same time.
+        if message.isolation > Isolation::Process && !shared.gate.set_only_suspect(&attempt) {
+            shared.apply(&attempt, Event::Release("made way for a suspect"));
+            continue;
         }
         accepted.push(Delivery { key, ..Delivery::new(attempt, message) });
     }

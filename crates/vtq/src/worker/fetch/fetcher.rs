@@ -139,6 +139,7 @@ impl<'a> Fetcher<'a> {
             self.distrust();
         }
         for queue in shared.queues.current() {
+            self.readers[queue].return_to_suspects();
             for news in shared.queues[queue].take_news() {
                 if news == News::BeforePosition {
                     self.readers[queue].rewind();
@@ -202,7 +203,10 @@ impl<'a> Fetcher<'a> {
         let mut client = self.connect().await?;
         // The statements before the claim may keep failing, for example behind a lock. That is not a stalled worker.
         self.note_try();
-        if self.planner.needs_probe(queue, self.shared.visibility_timeout(queue), Instant::now()) {
+        let now = Instant::now();
+        if self.planner.needs_probe(queue, self.shared.visibility_timeout(queue), now)
+            || read.is_in_series && self.session.round_trip.needs_probe(now)
+        {
             self.probe_locks(queue, &client).await?;
             // The readers must learn of a stall that the probe has met.
             client = self.connect().await?;
@@ -218,7 +222,9 @@ impl<'a> Fetcher<'a> {
         self.planner.after_read(read, report, Instant::now());
         // The messages start before the sweep, which may take long.
         if report.found > 0 {
-            feed(self.shared, self.shared.queues[queue].source.capsule);
+            let capsule = self.shared.queues[queue].source.capsule;
+            self.shared.capsules[capsule].set_window(self.session.round_trip.window());
+            feed(self.shared, capsule);
         }
         if self.readers[queue].sweeper.is_due(read, report) {
             self.sweep(queue).await;

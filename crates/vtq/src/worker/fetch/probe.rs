@@ -8,6 +8,7 @@ use crate::client::CachingClient;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::queue::read::Positions;
+use crate::queue::suspects::SuspectTerms;
 use crate::sql::call;
 use crate::sql::param::Params;
 use crate::sql::wire::Interval;
@@ -43,11 +44,16 @@ impl<'a> Prober<'a> {
     }
 
     /// Returns the limit for a read with free capacity for `room` messages.
-    pub(super) async fn allowance(&mut self, client: &CachingClient, room: usize) -> Result<Allowance> {
+    pub(super) async fn allowance(
+        &mut self,
+        client: &CachingClient,
+        room: usize,
+        suspects: SuspectTerms,
+    ) -> Result<Allowance> {
         let permit = lock(&self.served.breaker).permit(Instant::now());
         let allowance = match permit {
             None => Allowance::Unlimited,
-            Some(Permit::Overdue) => self.overdue(client, room).await?,
+            Some(Permit::Overdue) => self.overdue(client, room, suspects).await?,
             Some(Permit::Probe { is_newest, open_for }) => self.probe(client, is_newest, open_for).await?,
         };
         if self.is_published && matches!(allowance, Allowance::Unlimited) {
@@ -110,10 +116,21 @@ impl<'a> Prober<'a> {
         Ok(Allowance::Limited { permit: Permit::Probe { is_newest, open_for }, positions, qty: 1 })
     }
 
-    async fn overdue(&self, client: &CachingClient, room: usize) -> Result<Allowance> {
+    async fn overdue(
+        &self,
+        client: &CachingClient,
+        room: usize,
+        suspects: SuspectTerms,
+    ) -> Result<Allowance> {
         let what = format!("find overdue messages in queue `{}`", self.served.name);
         let qty = i32::try_from(room).unwrap_or(i32::MAX);
-        let params: Params<'_> = &[&self.served.name.as_str(), &Interval(OVERDUE_AFTER), &qty];
+        let params: Params<'_> = &[
+            &self.served.name.as_str(),
+            &Interval(OVERDUE_AFTER),
+            &qty,
+            &suspects.skipped(),
+            &suspects.has_extra_processes,
+        ];
         let Some(row) = call::rows(client, &what, OVERDUE, params).await?.pop() else {
             // A keyed message can become overdue only after its admission, so the check repeats while any are left.
             let has_admitted: bool =

@@ -1,14 +1,18 @@
 //! Reads one queue: the claim, and the statements that must precede it.
 
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use crate::client::CachingClient;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, chain};
+use crate::message::Isolation;
 use crate::queue::outlook::Upcoming;
 use crate::queue::read::{self, Claim, ClaimForm, ClaimTerms, Claimed, Positions, ReadOptions};
 use crate::queue::settle;
+use crate::queue::suspects::{self, SuspectTerms};
 use crate::sql::param::Params;
 use crate::sql::{self, call};
+use crate::worker::attempt::Location;
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
 use crate::worker::fetch::accept::accept;
@@ -17,11 +21,13 @@ use crate::worker::fetch::planner::{Read, ReadReport, Remainder};
 use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom};
 use crate::worker::fetch::probe::{Allowance, Prober};
 use crate::worker::fetch::sweep::Sweeper;
+use crate::worker::log;
 use crate::worker::mutex::lock;
 use crate::worker::shared::breaker::Permit;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::served::ServedQueue;
 use crate::worker::shared::state::Shared;
+use crate::worker::shared::wake::News;
 use crate::worker::stall::{Statement, longest_claim_delay};
 
 /// How long to use plain reads for a queue that lacks its quick claim, before trying the quick claim again.
@@ -34,6 +40,7 @@ struct Request {
     positions: Option<Positions>,
     qty: usize,
     kind: ReadKind,
+    suspects: SuspectTerms,
 }
 
 /// How a claim's positions were chosen.
@@ -57,8 +64,14 @@ pub(super) struct Reader<'a> {
     backoff: QueueBackoff,
     /// The start of an outage or suspension in which leases may have expired. They are renewed before the next claim.
     unavailable_since: Option<Moment>,
-    /// Whether the last claim returned a suspect. Suspects run one at a time, so the next claim asks for only one message.
-    has_suspects: bool,
+    /// The most isolation among the suspects that the next claim will probably return. It limits the claim's size.
+    expected_isolation: Option<Isolation>,
+    /// Claims may have passed over the suspects that need more isolation than this.
+    skipped_above: Isolation,
+    /// The permanent errors of statements that reads can do without. Each is logged once.
+    logged_errors: HashSet<String>,
+    /// The error of the last probe. It is logged unless the claim fails too.
+    probe_error: Option<Error>,
     /// When the queue's quick claim or front sequence was last found missing. That happens if another role owns the
     /// queue's functions and has not rebuilt them since an upgrade.
     lacked_quick_claim: Option<Instant>,
@@ -77,7 +90,10 @@ impl<'a> Reader<'a> {
             prober: Prober::new(shared, queue),
             backoff: QueueBackoff::default(),
             unavailable_since: None,
-            has_suspects: false,
+            expected_isolation: None,
+            skipped_above: Isolation::Worker,
+            logged_errors: HashSet::new(),
+            probe_error: None,
             lacked_quick_claim: None,
         }
     }
@@ -90,6 +106,15 @@ impl<'a> Reader<'a> {
     /// Makes the next read begin at the start of the queue.
     pub(super) fn rewind(&mut self) {
         self.lookback.rewind();
+    }
+
+    /// Asks for a read from the start if the worker can now take the suspects that claims may have passed over.
+    pub(super) fn return_to_suspects(&mut self) {
+        if self.skipped_above < Isolation::Worker && self.skipped_above < self.shared.gate.max_isolation() {
+            self.skipped_above = Isolation::Worker;
+            self.expected_isolation = Some(Isolation::Worker);
+            self.served.add(News::BeforePosition);
+        }
     }
 
     /// Claims up to `room` messages and queues them for the slots. Returns `None` if nothing was read, because a
@@ -114,7 +139,9 @@ impl<'a> Reader<'a> {
         }
         let (asked_at, leased_at) = (Instant::now(), Moment::now());
         let form = self.form(&request, read);
-        let Some(Claim { mut claimed, outlook }) = self.claim(session, client, &request, form).await? else {
+        let Some(Claim { mut claimed, outlook, outlook_error }) =
+            self.claim(session, client, &request, form).await?
+        else {
             return Ok(None);
         };
         session.worked();
@@ -123,30 +150,37 @@ impl<'a> Reader<'a> {
             ClaimForm::Plain | ClaimForm::Quick => None,
         };
 
+        let took = asked_at.elapsed();
+        session.round_trip.note(took, Instant::now());
+        for error in [outlook_error, self.probe_error.take()].iter().flatten() {
+            self.log_once(error);
+        }
+        self.look_up(session, client, &mut claimed, request.suspects).await;
+        let found = claimed.len();
+        // A read ends after the worker's only suspect, although more messages may be ready.
+        let has_only_suspect = self.expected_isolation > Some(Isolation::Process);
+        let qty = if has_only_suspect { found } else { request.qty };
+        let max_isolation = request.suspects.max_isolation;
+        self.skipped_above =
+            if has_only_suspect { Isolation::Process } else { self.skipped_above.min(max_isolation) };
+        if max_isolation < Isolation::Worker && read.follows_check && found == 0 {
+            self.served.add(News::Failed);
+        }
+
         match request.kind {
             ReadKind::Planned(from) => {
                 // The upper bound keeps a wrong number in the database from causing an overflow.
                 let readers =
                     if read.is_in_series { self.shared.workers_of(self.queue).clamp(1, 1000) } else { 1 };
-                let result = self.cursor.advance(&claimed, request.qty);
-                self.lookback.note(from, result, Instant::now(), asked_at.elapsed() * readers);
+                let result = self.cursor.advance(&claimed, qty);
+                self.lookback.note(from, result, Instant::now(), took * readers);
             }
-            ReadKind::Permitted(permit) => self.prober.after_read(permit, claimed.len()),
-        }
-        if claimed.iter().any(read::Claimed::needs_look_up) {
-            // The messages are leased, and must be registered after an error too.
-            let _ =
-                session.bounded("look up keys", read::look_up(client, &self.served.name, &mut claimed)).await;
-        }
-        self.has_suspects = claimed.iter().any(|one| one.message.is_suspect);
-        if self.has_suspects {
-            self.look_up_suspects(session, client, &mut claimed).await;
+            ReadKind::Permitted(permit) => self.prober.after_read(permit, found),
         }
         self.backoff.end(self.shared, self.queue);
-        let found = claimed.len();
-        accept(self.shared, self.queue, claimed, leased_at);
+        accept(self.shared, self.queue, claimed, leased_at, max_isolation);
         let must_look_back = read.is_in_series && self.lookback.is_start_next();
-        Ok(Some(ReadReport { found, is_full: found == request.qty, must_look_back, remainder }))
+        Ok(Some(ReadReport { found, is_full: found == qty, must_look_back, remainder }))
     }
 
     fn remainder(&mut self, outlook: Option<&[Upcoming]>, claimed: &[Claimed]) -> Option<Remainder> {
@@ -158,30 +192,52 @@ impl<'a> Reader<'a> {
         self.lookahead.after_read(outlook, &leases, Instant::now())
     }
 
-    async fn look_up_suspects(&self, session: &Session, client: &CachingClient, claimed: &mut [Claimed]) {
-        let suspects = claimed.iter_mut().map(|one| &mut one.message).filter(|message| message.is_suspect);
-        let suspects = suspects.map(|message| {
-            // The messages are leased and must be registered, so after an error each counts as a last attempt
-            // that has crashed a process.
-            message.crash_ct = 1;
-            message.unstarted_ct = message.max_attempts;
-            (message.id(), message)
-        });
-        let look_up = read::look_up_suspects(client, &self.served.name, suspects.collect());
-        let _ = session.bounded("look up suspects", look_up).await;
+    /// Looks up keys and suspects. It returns no error, because the messages are leased and must be registered.
+    async fn look_up(
+        &mut self,
+        session: &Session,
+        client: &CachingClient,
+        claimed: &mut [Claimed],
+        terms: SuspectTerms,
+    ) {
+        let name = &self.served.name;
+        if claimed.iter().any(Claimed::needs_look_up)
+            && let Err(error) = session.bounded("look up keys", read::look_up(client, name, claimed)).await
+        {
+            self.log_once(&error);
+        }
+        let messages = claimed.iter_mut().map(|one| &mut one.message).filter(|message| message.is_suspect);
+        let by_id: HashMap<_, _> = messages.map(|message| (message.id(), message)).collect();
+        if !by_id.is_empty()
+            && let Err(error) =
+                session.bounded("look up suspects", suspects::look_up(client, name, terms, by_id)).await
+        {
+            self.log_once(&error);
+        }
+        self.expected_isolation =
+            claimed.iter().filter(|one| one.message.is_suspect).map(|one| one.message.isolation).max();
     }
 
-    /// Looks for a lock or a paused pooler, which a claim must not be the first to meet. The claim reports other errors.
-    pub(super) async fn probe_locks(&self, session: &mut Session, client: &CachingClient) -> Result<()> {
+    fn log_once(&mut self, error: &Error) {
+        let text = chain(error);
+        if !error.is_retryable() && self.logged_errors.insert(text.clone()) {
+            log::statement_failed(&self.served.name, &text);
+        }
+    }
+
+    /// Looks for a lock or a paused pooler, which a claim must not be the first to meet.
+    pub(super) async fn probe_locks(&mut self, session: &mut Session, client: &CachingClient) -> Result<()> {
         let name = self.served.name.as_str();
         let what = format!("read queue `{name}`");
         let params: Params<'_> = &[&name];
         let probe = call::value(client, &what, sql::PROBE_LOCKS, params);
+        let asked_at = Instant::now();
         match session.bounded_as(Statement::Probe, &what, probe).await {
             Ok(time) => session.set_server_time(time),
             Err(error) if error.is_retryable() => return Err(error),
-            Err(_) => {}
+            Err(error) => self.probe_error = Some(error),
         }
+        session.round_trip.note(asked_at.elapsed(), Instant::now());
         Ok(())
     }
 
@@ -223,20 +279,31 @@ impl<'a> Reader<'a> {
         client: &CachingClient,
         room: usize,
     ) -> Result<Option<Request>> {
-        let room = if self.has_suspects { 1 } else { room };
-        Ok(match session.bounded("check the circuit breaker", self.prober.allowance(client, room)).await? {
+        let pool = &self.shared.capsules[self.served.source.capsule];
+        let room = match self.expected_isolation {
+            None => room,
+            // Another crash would expire the leases of prefetched suspects again.
+            Some(Isolation::None) => room.min(pool.concurrency),
+            Some(_) => 1,
+        };
+        let suspects = SuspectTerms {
+            max_isolation: self.shared.gate.max_isolation(),
+            has_extra_processes: pool.location == Location::Supervised,
+        };
+        let allowance = self.prober.allowance(client, room, suspects);
+        Ok(match session.bounded("check the circuit breaker", allowance).await? {
             Allowance::Unlimited => {
                 if self.cursor.set_priorities(&lock(&self.served.setting).priorities) {
                     self.rewind();
                 }
                 let from = self.lookback.next(Instant::now());
                 let positions = self.cursor.positions(from);
-                Some(Request { positions, qty: room, kind: ReadKind::Planned(from) })
+                Some(Request { positions, qty: room, kind: ReadKind::Planned(from), suspects })
             }
             Allowance::Limited { permit, positions, qty } => {
                 // The breaker's reads skip messages, so the first ordinary read must begin at the start.
                 self.rewind();
-                Some(Request { positions, qty, kind: ReadKind::Permitted(permit) })
+                Some(Request { positions, qty, kind: ReadKind::Permitted(permit), suspects })
             }
             Allowance::Nothing => {
                 self.backoff.end(self.shared, self.queue);
@@ -287,6 +354,7 @@ impl<'a> Reader<'a> {
             worker_id: &self.shared.worker_id,
             form,
             deadline,
+            suspects: request.suspects,
         };
         let claim = read::claim(client, &self.served.name, &options, terms);
         match session.bounded("read", claim).await {
@@ -317,6 +385,7 @@ impl<'a> Reader<'a> {
     pub(super) fn note_error(&mut self, error: &Error) -> bool {
         // The queue itself may be missing, and may be recreated with all its functions.
         self.lacked_quick_claim = None;
+        self.probe_error = None;
         if error.is_lock_timeout() {
             self.record_outage(Moment::now());
         }

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::select_all;
 use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
 
+use crate::message::Isolation;
 use crate::worker::attempt::{Event, Location};
 use crate::worker::handler::record::AttemptRecord;
 use crate::worker::run::execute::execute;
-use crate::worker::run::suspect::Isolation;
 use crate::worker::shared::gate::Pass;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
@@ -21,6 +21,8 @@ use crate::worker::shared::wake::WakeReason;
 
 /// After a longer wait for its key, a message is read again, so that its deadline and its queue's limits apply.
 const KEY_WAIT: Duration = Duration::from_secs(2);
+/// How long a suspect stays in its queue if the worker has leased it and cannot keep it.
+pub(super) const POSTPONEMENT: Duration = Duration::from_secs(10);
 
 /// Starts handlers for a worker pool's waiting messages, while it has free slots.
 pub(crate) fn feed(shared: &Arc<Shared>, capsule: usize) {
@@ -33,7 +35,14 @@ fn spawn_slot(shared: &Arc<Shared>, capsule: usize, mut delivery: Delivery) {
     let owned = shared.clone();
     // One task runs waiting messages one after the other, without involving the engine, until none is left.
     shared.handlers.spawn(async move {
-        let mut slot = Slot { shared: &owned, capsule, permit: None, pass: None, is_vacated: false };
+        let mut slot = Slot {
+            shared: &owned,
+            capsule,
+            permit: None,
+            pass: None,
+            began_at: Instant::now(),
+            is_vacated: false,
+        };
         loop {
             slot.run(delivery).await;
             let Some(next) = slot.pass_on() else { return };
@@ -48,6 +57,8 @@ struct Slot<'a> {
     capsule: usize,
     permit: Option<SemaphorePermit<'a>>,
     pass: Option<Pass<'a>>,
+    /// When the slot got its current message.
+    began_at: Instant,
     /// Whether another task has taken the slot over, because this one waits for the end of a stuck handler's process.
     is_vacated: bool,
 }
@@ -67,7 +78,7 @@ impl Slot<'_> {
             Some(Err(holders)) => return wait_for_key(shared, capsule, delivery, holders),
             key => key,
         };
-        let isolation = suspect::isolation(&delivery.message, pool.location);
+        let isolation = delivery.message.isolation;
         if isolation == Isolation::Process && delivery.seat.is_none() {
             match shared.gate.seats.clone().try_acquire_owned() {
                 Ok(seat) => delivery.seat = Some(seat),
@@ -88,17 +99,17 @@ impl Slot<'_> {
         // The futures for suspects are boxed, because every slot's task would otherwise have their size.
         if must_stand_aside {
             Box::pin(suspect::stand_aside(shared, delivery)).await;
-            suspect::wake_other_shards(shared);
         } else if isolation == Isolation::Worker {
-            // The gate is open again when this returns, and only then is the fetcher woken: it reads nothing while the
-            // gate is closed.
             Box::pin(suspect::run_alone(shared, capsule, delivery, is_strict)).await;
-            suspect::wake_other_shards(shared);
         } else if !is_suspect || Box::pin(suspect::start_beside(shared, &delivery.attempt, isolation)).await {
             if self.pass.is_none() {
                 self.pass = Some(shared.gate.enter().await);
             }
             execute(shared, capsule, delivery, || self.vacate()).await;
+        }
+        if must_stand_aside || isolation > Isolation::Process {
+            // The gate is open again by now. A fetcher reads nothing while it is closed.
+            suspect::wake_fetchers(shared);
         }
     }
 
@@ -111,7 +122,9 @@ impl Slot<'_> {
         if self.permit.take().is_some() {
             self.pass = None;
         }
-        let (next, has_room) = self.shared.capsules[self.capsule].pass_slot_on();
+        let now = Instant::now();
+        let (next, has_room) = self.shared.capsules[self.capsule].pass_slot_on(self.began_at, now);
+        self.began_at = now;
         if has_room {
             self.shared.wake.up(WakeReason::SlotFree);
         }
@@ -146,7 +159,7 @@ fn wait_for_seat(shared: &Arc<Shared>, capsule: usize, delivery: Delivery) {
     let place = shared.capsules[capsule].waiting_suspects.clone().try_acquire_owned();
     // A worker that runs once would exit before a postponed message is due.
     if place.is_err() && !shared.settings.is_once {
-        shared.apply(&delivery.attempt, Event::Postpone(permit::MAX_POSTPONEMENT));
+        shared.apply(&delivery.attempt, Event::Postpone(POSTPONEMENT));
         return;
     }
     let seats = shared.gate.seats.clone();

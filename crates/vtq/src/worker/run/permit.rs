@@ -8,15 +8,15 @@ use tokio::sync::{mpsc, oneshot};
 use crate::worker::shared::report::{IsolationAnswer, Report};
 use crate::worker::shared::state::Shared;
 
-const MIN_POSTPONEMENT: Duration = Duration::from_millis(100);
-pub(super) const MAX_POSTPONEMENT: Duration = Duration::from_secs(10);
+const MIN_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(10);
 
 /// Other workers count the isolation until this is dropped.
 #[derive(Debug)]
 pub(super) struct IsolationPermit(mpsc::UnboundedSender<Report>);
 
 impl IsolationPermit {
-    /// Asks for a permit. The error is how long to postpone the suspect.
+    /// Asks for a permit. The error is how long to wait before asking again.
     pub(super) async fn request(shared: &Shared) -> Result<Self, Duration> {
         // An isolation stops all shards, so every worker must ask the same one.
         let engines = shared.shard.iter().filter_map(|shard| shard.engines.get()).flatten();
@@ -26,8 +26,8 @@ impl IsolationPermit {
         // This fails if the settler has stopped. The suspect's start then cannot be recorded either.
         let _ = permit.0.send(Report::IsolationWanted(sender));
         match answer.await {
-            // A worker that runs once would exit before a postponed message is due.
-            Ok(IsolationAnswer::Refused(age)) if !shared.settings.is_once => Err(postponement(age)),
+            // A worker that runs once would exit and leave the suspect.
+            Ok(IsolationAnswer::Refused(age)) if !shared.settings.is_once => Err(delay(age)),
             _ => Ok(permit),
         }
     }
@@ -40,7 +40,7 @@ impl Drop for IsolationPermit {
 }
 
 /// The delay grows with the age of the isolation in the way. So short suspects follow each other closely, and long ones
-/// cause few reads.
-fn postponement(age: Duration) -> Duration {
-    age.mul_f64(rand::random_range(0.5..1.0)).clamp(MIN_POSTPONEMENT, MAX_POSTPONEMENT)
+/// cause few requests.
+fn delay(age: Duration) -> Duration {
+    age.mul_f64(rand::random_range(0.5..1.0)).clamp(MIN_DELAY, MAX_DELAY)
 }

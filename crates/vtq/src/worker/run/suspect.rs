@@ -1,25 +1,23 @@
 //! Isolates suspects, which are messages that may have crashed a handler process or a worker.
 //!
-//! The suspect of a handler process runs alone in an extra process, while the worker continues. The suspect of a worker
-//! needs the whole worker for itself, as follows.
-//!
-//! Most workers end for another reason, such as a lost machine. So a first expired lease isolates nothing, unless the
-//! last attempt follows. A suspect that has blocked an unsupervised handler process is first isolated only briefly, so
-//! that long jobs stay concurrent. No message that a crash could dead-letter runs alongside an isolated suspect.
+//! `sql/core/recovery.sql` decides whether a suspect gets an extra process or the whole worker. A suspect that has blocked
+//! an unsupervised handler process is first isolated only briefly, so that long jobs stay concurrent. No message that a
+//! crash could dead-letter runs alongside an isolated suspect.
 //!
 //! Before a suspect starts, the worker releases its waiting messages, whose leases a crash would expire. It also
 //! records the start, because a suspect may crash before the next renewal.
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::message::Message;
-use crate::worker::attempt::{Attempt, Event, Location};
+use crate::message::{Isolation, Message};
+use crate::worker::attempt::{Attempt, Event};
 use crate::worker::event::WorkerEvent;
 use crate::worker::handler::record::AttemptRecord;
 use crate::worker::run::execute::execute;
@@ -35,30 +33,6 @@ const OTHER_SHARDS: Duration = Duration::from_secs(1);
 
 /// The duration of the brief isolation, which catches the messages that crash a worker immediately.
 const BRIEF_ISOLATION: Duration = Duration::from_secs(5);
-
-/// What a message has for itself while it runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Isolation {
-    None,
-    Process,
-    Worker,
-}
-
-pub(crate) fn isolation(message: &Message, location: Location) -> Isolation {
-    match message.lapsed_ct {
-        _ if !message.is_suspect => Isolation::None,
-        // Without extra processes, only the whole worker can isolate a message that has ended a process.
-        _ if location != Location::Supervised && message.crash_ct > 0 => Isolation::Worker,
-        0 if location != Location::Supervised && needs_isolation(message) => Isolation::Worker,
-        0 if message.crash_ct > 0 => Isolation::Process,
-        // It has lost a worker earlier, and its last delivery was cut off by a deployment.
-        0 => Isolation::None,
-        // The whole worker has ended, as when a machine is lost. A crash of a shared handler process uses no attempt.
-        1 if !message.is_last_attempt() => Isolation::None,
-        // An extra process would not protect the others, as when a container is killed for lack of memory.
-        _ => Isolation::Worker,
-    }
-}
 
 /// Returns whether a message must not overlap with a suspect or, if it is a suspect, with any other message.
 pub(crate) fn needs_isolation(message: &Message) -> bool {
@@ -85,7 +59,7 @@ pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: De
     let attempt = &delivery.attempt;
     let Some(closed) = shared.gate.close(|| attempt.state().is_prefetched()).await else { return };
     shared.apply(attempt, Event::Parked { deadline: None });
-    let Some(permit) = permit_or_postpone(shared, attempt).await else { return };
+    let Some(permit) = permit_or_release(shared, attempt).await else { return };
     let Some(pass) = isolate(shared, attempt, closed, is_strict).await else {
         // The suspect's queue may be locked. It is released, so that other messages can run.
         shared.apply(attempt, Event::Release("its start could not be recorded"));
@@ -99,22 +73,41 @@ pub(crate) async fn run_alone(shared: &Arc<Shared>, capsule: usize, delivery: De
     // The permit ends before the gate opens, or its end could follow the request of the next suspect.
     drop(permit);
     if !has_finished {
+        shared.gate.clear_only_suspect();
         let _pass = pass.share();
-        shared.wake.up(WakeReason::SlotFree);
-        wake_other_shards(shared);
+        wake_fetchers(shared);
         running.await;
     }
 }
 
 /// Returns `None` if the suspect has returned to its queue.
-async fn permit_or_postpone(shared: &Shared, attempt: &AttemptRecord) -> Option<IsolationPermit> {
-    let event = match timeout(BRIEF_ISOLATION, IsolationPermit::request(shared)).await {
+async fn permit_or_release(shared: &Arc<Shared>, attempt: &AttemptRecord) -> Option<IsolationPermit> {
+    let why = match timeout(BRIEF_ISOLATION, IsolationPermit::request(shared)).await {
         Ok(Ok(permit)) => return Some(permit),
-        Ok(Err(delay)) => Event::Postpone(delay),
-        Err(_) => Event::Release("its start could not be recorded"),
+        Ok(Err(delay)) => {
+            skip_while_refused(shared, delay);
+            "too many other workers are isolating suspects"
+        }
+        Err(_) => "its start could not be recorded",
     };
-    shared.apply(attempt, event);
+    shared.apply(attempt, Event::Release(why));
     None
+}
+
+/// Makes reads pass over the suspects that need the whole worker, until it could get a permit.
+fn skip_while_refused(shared: &Arc<Shared>, mut delay: Duration) {
+    shared.gate.is_refused.store(true, Ordering::Release);
+    let owned = shared.clone();
+    shared.handlers.spawn(async move {
+        while owned.stop.run_until_cancelled(sleep(delay)).await.is_some() {
+            match timeout(BRIEF_ISOLATION, IsolationPermit::request(&owned)).await {
+                Ok(Err(next)) => delay = next,
+                _ => break,
+            }
+        }
+        owned.gate.is_refused.store(false, Ordering::Release);
+        wake_fetchers(&owned);
+    });
 }
 
 /// Releases a message that needs isolation from the suspects that are running, and pauses fetching until they finish.
@@ -190,7 +183,7 @@ async fn record_start(shared: &Shared, attempt: &AttemptRecord) -> Option<()> {
 async fn release_others_on(other: &Shared) {
     for attempt in release_waiting(other, None).await {
         while other.deliveries().get(attempt.queue, attempt.lease).is_some() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(5)).await;
         }
     }
 }
@@ -202,10 +195,11 @@ async fn release_waiting(shared: &Shared, suspect: Option<&AttemptRecord>) -> Ve
     shared.release_waiting(suspect, "made way for a suspect")
 }
 
-/// Wakes the fetchers of the other shards, which also pause while a suspect runs in isolation.
-pub(crate) fn wake_other_shards(shared: &Shared) {
+/// Wakes the fetchers of all shards, which have paused or passed over suspects.
+pub(crate) fn wake_fetchers(shared: &Shared) {
+    shared.wake.up(WakeReason::HasNews);
     for other in shared.of_other_shards() {
-        other.wake.up(WakeReason::SlotFree);
+        other.wake.up(WakeReason::HasNews);
     }
 }
 
@@ -214,47 +208,6 @@ mod tests {
     use super::*;
     use crate::worker::handler::outcome::Outcome;
     use crate::worker::shared::held::HeldDelivery;
-
-    #[test]
-    fn worker_with_handler_processes_stops_only_if_another_loss_of_it_would_do_harm() {
-        for (location, lapsed_ct, max_attempts, expected) in [
-            (Location::Supervised, 0, 1, Isolation::Process),
-            (Location::Supervised, 1, 5, Isolation::None),
-            (Location::Supervised, 1, 1, Isolation::Worker),
-            (Location::Supervised, 2, 5, Isolation::Worker),
-            (Location::Parent, 0, 5, Isolation::Worker),
-            (Location::Local, 1, 5, Isolation::Worker),
-        ] {
-            let ordinary = Message {
-                lapsed_ct,
-                max_attempts,
-                crash_ct: 2,
-                ..Message::example(1, chrono::Utc::now(), 0)
-            };
-
-            assert_eq!(isolation(&ordinary, location), Isolation::None);
-            assert_eq!(isolation(&Message { is_suspect: true, ..ordinary }, location), expected);
-        }
-    }
-
-    #[test]
-    fn first_expired_lease_isolates_only_a_last_attempt() {
-        for location in [Location::Local, Location::Parent, Location::Supervised] {
-            for (lapsed_ct, max_attempts, expected) in
-                [(1, 3, Isolation::None), (1, 2, Isolation::Worker), (2, 5, Isolation::Worker)]
-            {
-                let suspect = Message {
-                    is_suspect: true,
-                    attempt: lapsed_ct + 1,
-                    lapsed_ct,
-                    max_attempts,
-                    ..Message::example(1, chrono::Utc::now(), 0)
-                };
-
-                assert_eq!(isolation(&suspect, location), expected, "{location:?}");
-            }
-        }
-    }
 
     #[tokio::test]
     async fn messages_of_a_claim_in_progress_are_released_before_a_suspect_starts() {

@@ -3,14 +3,17 @@
 //! Otherwise each crash would also interrupt the messages that run alongside it, and a few crashes would dead-letter
 //! them too.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore, watch};
 use tokio::time::timeout;
 
+use crate::message::Isolation;
+use crate::worker::handler::record::AttemptRecord;
 use crate::worker::handler::remote::ISOLATED_PROCESSES;
+use crate::worker::mutex::lock;
 
 /// How long a suspect waits for running handlers before it starts alongside them, if it may.
 const LONGEST_WAIT: Duration = Duration::from_secs(10);
@@ -20,6 +23,10 @@ const LONGEST_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct SuspectGate {
     /// One permit for each suspect that may run in an extra handler process. Such a suspect leaves the gate open.
     pub(crate) seats: Arc<Semaphore>,
+    /// The worker's latest message that needs more isolation than a process. It counts until its handler ends or is stuck.
+    only_suspect: Mutex<Option<AttemptRecord>>,
+    /// Whether too many other workers isolate suspects.
+    pub(crate) is_refused: AtomicBool,
     /// Held by a suspect during its attempt, and briefly by other attempts when they start.
     start: RwLock<()>,
     /// Held by every attempt until it finishes.
@@ -32,8 +39,9 @@ pub(crate) struct SuspectGate {
 
 impl Default for SuspectGate {
     fn default() -> Self {
-        let (start, running, suspects, sharing) = Default::default();
-        Self { seats: Arc::new(Semaphore::new(ISOLATED_PROCESSES)), start, running, suspects, sharing }
+        let (only_suspect, is_refused, start, running, suspects, sharing) = Default::default();
+        let seats = Arc::new(Semaphore::new(ISOLATED_PROCESSES));
+        Self { seats, only_suspect, is_refused, start, running, suspects, sharing }
     }
 }
 
@@ -97,7 +105,35 @@ impl<'a> Pass<'a> {
     }
 }
 
+fn is_unfinished(attempt: &AttemptRecord) -> bool {
+    let state = attempt.state();
+    state.is_prefetched() || state.is_awaited()
+}
+
 impl SuspectGate {
+    /// Returns the most isolation that the worker can give another message now.
+    pub(crate) fn max_isolation(&self) -> Isolation {
+        if lock(&self.only_suspect).as_ref().is_some_and(is_unfinished) {
+            Isolation::Process
+        } else if self.is_refused.load(Ordering::Acquire) {
+            Isolation::OnlySuspect
+        } else {
+            Isolation::Worker
+        }
+    }
+
+    /// Makes an attempt the worker's only suspect. Returns `false` if the worker has one already.
+    pub(crate) fn set_only_suspect(&self, attempt: &AttemptRecord) -> bool {
+        let mut current = lock(&self.only_suspect);
+        current.take_if(|current| !is_unfinished(current));
+        current.get_or_insert_with(|| attempt.clone()).is(attempt)
+    }
+
+    /// Lets the worker take another suspect, because the brief isolation of this one has ended.
+    pub(crate) fn clear_only_suspect(&self) {
+        *lock(&self.only_suspect) = None;
+    }
+
     /// Returns whether a suspect is running in isolation or waiting to. Messages fetched during that time would only
     /// wait, and their leases would expire if the suspect crashed the worker.
     pub(crate) fn has_suspect(&self) -> bool {

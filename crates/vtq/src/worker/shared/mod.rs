@@ -2,6 +2,7 @@
 
 pub(crate) mod breaker;
 pub(super) mod connectivity;
+pub(super) mod distance;
 mod end;
 pub(crate) mod gate;
 pub(crate) mod held;

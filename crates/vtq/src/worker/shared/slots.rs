@@ -15,6 +15,7 @@ use crate::worker::handler::AnyHandler;
 use crate::worker::handler::record::AttemptRecord;
 use crate::worker::mutex::lock;
 use crate::worker::pattern::QueuePattern;
+use crate::worker::shared::distance::RecentJobs;
 use crate::worker::shared::permits::Permits;
 
 /// The worker prefetches as many messages as its handlers process in this time, multiplied by the number of workers
@@ -67,6 +68,7 @@ struct SlotState {
     rate: f64,
     measured_at: Instant,
     measured_ended: u64,
+    recent: RecentJobs,
 }
 
 /// A message on its way to a handler.
@@ -98,6 +100,7 @@ impl Slots {
             rate: 0.0,
             measured_at: Instant::now(),
             measured_ended: 0,
+            recent: RecentJobs::default(),
         };
         Self {
             patterns: Vec::new(),
@@ -122,7 +125,9 @@ impl Slots {
         state.measure();
         let prefetch_factor = if state.has_last_attempts { 0 } else { prefetch_factor };
         let spare = share.map_or(MAX_PREFETCHED, |share| share.saturating_sub(self.concurrency));
+        let for_distance = if prefetch_factor > 0 { state.recent.prefetch(Instant::now()) } else { 0 };
         let prefetch = ((state.rate * (PREFETCH * prefetch_factor).as_secs_f64()) as usize)
+            .max(for_distance)
             .min(MAX_PREFETCHED)
             .min(spare);
         state.low_water = prefetch / 2;
@@ -147,6 +152,17 @@ impl Slots {
         if state.waiting.len() > before {
             state.has_last_attempts = state.waiting.range(before..).any(|new| new.message.is_last_attempt());
         }
+        // A crash would dead-letter such a message, or make it run alone.
+        let has_few_attempts =
+            |new: &Delivery| new.message.charged_deliveries() >= new.message.max_attempts - 1;
+        if state.waiting.range(before..).any(has_few_attempts) {
+            state.recent.suspend(Instant::now());
+        }
+    }
+
+    /// Sets how much work to prefetch because of the distance to the database.
+    pub(crate) fn set_window(&self, window: Option<Duration>) {
+        lock(&self.state).recent.window = window;
     }
 
     /// Queues a message that has given up its slot, ahead of the others.
@@ -204,8 +220,9 @@ impl Slots {
 
     /// Passes the slot of a finished attempt to the next message, or frees it. Also returns whether it may be time to
     /// fetch more.
-    pub(crate) fn pass_slot_on(&self) -> (Option<Delivery>, bool) {
+    pub(crate) fn pass_slot_on(&self, began_at: Instant, now: Instant) -> (Option<Delivery>, bool) {
         let mut state = lock(&self.state);
+        state.recent.note_end(began_at, now);
         state.ended += 1;
         state.running -= 1;
         let next = self.take_next(&mut state);
@@ -321,6 +338,21 @@ mod tests {
             slots.accept(messages.map(|message| Delivery::new(AttemptRecord::default(), message)));
 
             assert_eq!(std::iter::from_fn(|| slots.take_slot()).count(), 4 + spare_ct);
+        }
+    }
+
+    #[test]
+    fn distance_adds_no_prefetch_if_a_crash_would_leave_one_attempt_or_none() {
+        for (max_attempts, room) in [(1, 4), (2, 4), (3, 5)] {
+            let slots = slots(0.0);
+            slots.set_window(Some(Duration::from_secs(3600)));
+            let message = Message { max_attempts, ..Message::example(1, chrono::Utc::now(), 0) };
+            slots.accept([Delivery::new(AttemptRecord::default(), message)]);
+            slots.take_slot().unwrap();
+
+            slots.pass_slot_on(Instant::now(), Instant::now());
+
+            assert_eq!([slots.room(0, 1, None), slots.room(0, 0, None)], [room, 4]);
         }
     }
 

@@ -28,7 +28,7 @@ pub(crate) enum News {
     BeforePosition = 4,
     /// An outcome was recorded.
     Recorded = 8,
-    /// An attempt has failed.
+    /// An attempt has failed, or a read may have passed over suspects. Another worker may do better.
     Failed = 16,
     /// A message has returned to its queue, because its handler is unknown or unavailable in this worker.
     Unhandled = 32,

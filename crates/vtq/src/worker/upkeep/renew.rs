@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::message::MessageId;
 use crate::queue::settle::{self, LeaseState};
 use crate::worker::attempt::Event;
 use crate::worker::connection::Session;
@@ -93,22 +94,32 @@ async fn extend(
 /// Records the starts of waiting suspects in the database, and signals each that it may run. Suspects whose start could
 /// not be recorded stay in the list.
 pub(crate) async fn record_starts(shared: &Shared, session: &mut Session, starting: &mut Vec<Starting>) {
-    for one in std::mem::take(starting) {
-        // A renewal skips locked messages without an error, so check for a lock first: this start must be recorded.
-        if !is_locked(shared, session, &one).await
-            && extend(shared, session, one.attempt.queue, &[(one.attempt.clone(), true)]).await
-        {
+    let mut left = std::mem::take(starting);
+    while let Some(queue) = left.first().map(|one| one.attempt.queue) {
+        let mut of_queue: Vec<_> = left.extract_if(.., |one| one.attempt.queue == queue).collect();
+        // A renewal skips locked messages without an error, so check for locks first: these starts must be recorded.
+        let locked_ids = locked(shared, session, queue, &of_queue).await;
+        starting.extend(of_queue.extract_if(.., |one| locked_ids.contains(&one.attempt.lease.id)));
+        let leases: Vec<_> = of_queue.iter().map(|one| (one.attempt.clone(), true)).collect();
+        if leases.is_empty() || !extend(shared, session, queue, &leases).await {
+            starting.extend(of_queue);
+            continue;
+        }
+        for one in of_queue {
             // This fails if the suspect has given up waiting.
             let _ = one.recorded.send(());
-        } else {
-            starting.push(one);
         }
     }
 }
 
-async fn is_locked(shared: &Shared, session: &mut Session, one: &Starting) -> bool {
-    let Some(client) = session.client().await else { return true };
-    let (name, ids) = (&shared.queues[one.attempt.queue].name, [one.attempt.lease.id]);
-    let locked = session.bounded("look up locks", settle::locked(&*client, name, &ids)).await;
-    locked.is_ok_and(|locked| !locked.is_empty())
+async fn locked(
+    shared: &Shared,
+    session: &mut Session,
+    queue: usize,
+    starting: &[Starting],
+) -> Vec<MessageId> {
+    let ids: Vec<_> = starting.iter().map(|one| one.attempt.lease.id).collect();
+    let Some(client) = session.client().await else { return ids };
+    let look_up = settle::locked(&*client, &shared.queues[queue].name, &ids);
+    session.bounded("look up locks", look_up).await.unwrap_or_default()
 }

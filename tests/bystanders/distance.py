@@ -1,0 +1,120 @@
+"""Checks a worker and a migration whose database is 80 ms away. VTQ is the program (default: target/debug/vtq)."""
+
+import asyncio
+import os
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+
+import stage
+from fleet import sleep, until
+
+ROUND_TRIP = 0.08
+SLOTS = 10
+HANDLER = """while read -r _; do sleep %s; echo '{"outcome": "done"}'; done"""
+
+
+class DelayingProxy:
+    """Delays the server's responses, and counts the requests that follow one."""
+
+    def __init__(self, server: stage.Server) -> None:
+        self.path = server.folder / ".s.PGSQL.5432"
+        self.round_trips = 0
+        self.loop = asyncio.new_event_loop()
+        listener = self.loop.run_until_complete(asyncio.start_server(self.serve, "127.0.0.1", 0))
+        url = f"postgres://postgres@127.0.0.1:{listener.sockets[0].getsockname()[1]}/drill?sslmode=disable"
+        self.environment = os.environ | {"DATABASE_URL": url}
+        threading.Thread(target=self.loop.run_forever, daemon=True).start()
+
+    async def serve(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        responses, server = await asyncio.open_unix_connection(self.path)
+        has_response = asyncio.Event()
+        has_response.set()
+
+        async def respond() -> None:
+            with suppress(OSError):
+                while data := await responses.read(1 << 20):
+                    self.loop.call_later(ROUND_TRIP, has_response.set)
+                    self.loop.call_later(ROUND_TRIP, client.write, data)
+
+        responding = asyncio.create_task(respond())
+        with suppress(OSError):
+            while data := await requests.read(1 << 20):
+                self.round_trips += has_response.is_set()
+                has_response.clear()
+                server.write(data)
+        server.close()
+        await responding
+
+
+def number(query: str) -> int:
+    return int(stage.ask(query))
+
+
+@contextmanager
+def draining(proxy: DelayingProxy, queue: str, seconds: float) -> Iterator[None]:
+    """Runs a worker, and kills it at the end."""
+    command = [stage.VTQ, "--quiet", "start", "--queues", f"{queue}: {SLOTS}", "--pipe", HANDLER % seconds]
+    with subprocess.Popen(command, env=proxy.environment) as worker:
+        try:
+            yield
+        finally:
+            worker.kill()
+
+
+def fill(queue: str, max_attempts: int) -> None:
+    stage.ask(f"SELECT vtq.create_queue('{queue}', jsonb_build_object('max_attempts', {max_attempts}))")
+    stage.ask(f"SELECT vtq.send_batch('{queue}', array_fill('1'::jsonb, '{{5000}}'))")
+
+
+def largest_read(queue: str) -> int:
+    reads = f"SELECT last_read_at FROM vtq.{queue} WHERE read_ct > 0 UNION ALL SELECT last_read_at FROM vtq.{queue}_archive"
+    return number(f"SELECT count(*) FROM ({reads}) AS r GROUP BY last_read_at ORDER BY 1 DESC LIMIT 1")
+
+
+def round_trips_of_migrate(proxy: DelayingProxy) -> int:
+    stage.ask("SELECT vtq.create_queue('idle_' || n) FROM generate_series(2, 30) AS n")
+    proxy.round_trips = 0
+    subprocess.run([stage.VTQ, "--quiet", "migrate"], env=proxy.environment, check=True)
+    return proxy.round_trips
+
+
+def largest_read_of_slow_jobs(proxy: DelayingProxy) -> int:
+    fill("slow", 5)
+    with ExitStack() as workers:
+        for _ in range(3):
+            workers.enter_context(draining(proxy, "slow", 2))
+        until("three rounds of jobs", lambda: number("SELECT count(*) FROM vtq.slow_archive") >= 9 * SLOTS)
+        until("every worker to have jobs", lambda: number("SELECT count(DISTINCT holder) FROM vtq.slow") == 3)
+    return largest_read("slow")
+
+
+def largest_read_of_short_jobs(proxy: DelayingProxy, max_attempts: int) -> int:
+    queue = f"short_{max_attempts}"
+    fill(queue, max_attempts)
+    with draining(proxy, queue, 0.02):
+        until("a steady rate", lambda: number(f"SELECT count(*) FROM vtq.{queue}_archive") >= 500)
+    sleep(0.5)
+    return largest_read(queue)
+
+
+def main() -> int:
+    with stage.database() as server:
+        proxy = DelayingProxy(server)
+        # The ordinary prefetch can add a few messages to a read. A kill dead-letters the leased jobs with one attempt.
+        checks = [
+            ("round trips of a migration with 30 queues", round_trips_of_migrate(proxy), 1, 50),
+            ("largest read of jobs of 2 s", largest_read_of_slow_jobs(proxy), 1, 2 * SLOTS),
+            ("largest read of short jobs with one attempt", largest_read_of_short_jobs(proxy, 1), 1, SLOTS),
+            ("largest read of short jobs with two attempts", largest_read_of_short_jobs(proxy, 2), 1, 2 * SLOTS),
+            ("largest read of short jobs with five attempts", largest_read_of_short_jobs(proxy, 5), 3 * SLOTS, 1000),
+        ]
+    for name, found, least, most in checks:
+        print(f"{name}: {found}" + ("" if least <= found <= most else f", FAILED: expected {least} to {most}"))
+    return int(not all(least <= found <= most for _, found, least, most in checks))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
