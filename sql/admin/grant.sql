@@ -76,6 +76,7 @@ BEGIN
         END LOOP;
         IF is_changed THEN
             PERFORM vtq._notify_queue_change();
+            PERFORM pg_notify('vtq__schedule', '') WHERE purpose IN ('work', 'fire');
             SELECT g.statement INTO missing FROM vtq._grants(name, role, purpose) AS g WHERE NOT g.is_there LIMIT 1;
             IF FOUND THEN
                 RAISE EXCEPTION 'role "%" is not permitted to run: %', current_user, missing
@@ -134,6 +135,11 @@ DECLARE
         SELECT nullif(vtq._notice_queue(q.options -> 'on_redrive'), notice_queue) FROM vtq._queue AS q WHERE q.queue = _grants.queue
     ), '_nobody');
 BEGIN
+    -- Schedules and maintenance send no notices, so they continue until the grant has been repeated for on_dead.
+    IF purpose = 'work_without_notices' THEN
+        purpose := 'work';
+        notice_queue := '_nobody';
+    END IF;
     IF queue IS NULL THEN
         RETURN QUERY
         SELECT format('GRANT USAGE ON SCHEMA vtq TO %I;', role), has_schema_privilege(role, 'vtq', 'USAGE'), false;
@@ -233,7 +239,7 @@ DECLARE
     missing text;
 BEGIN
     PERFORM vtq._setting(queue);
-    missing := vtq._missing_grants(queue, role, 'work'::text);
+    missing := vtq._missing_grants(queue, role, 'work_without_notices'::text);
     IF missing IS NOT NULL THEN
         RAISE EXCEPTION 'role "%" lacks worker privileges on queue "%": %', role, queue, missing
             USING ERRCODE = '42501', HINT = format('Grant them: SELECT vtq.grant(%L, %L, ''work'');', queue, role);

@@ -3,12 +3,13 @@
 -- vtq.maintain: applies a queue's retention, creates its archive partitions, and compacts its table if that is enabled.
 --   queue    queue name
 --   returns  {"ran", "partitions_dropped", "attempts_removed", "dead_removed", "compacted", "compaction"}, and "errors"
---            with the message of each step that failed, and "results_expired" if any were. ran is false
+--            with the message of each step that failed, and "results_expired" if any were.
+--            "has_more" is present if a step has reached its limit. ran is false
 --            when another session is maintaining the queue
 --   writes   the tables of the queue, vtq._queue, and the shared tables whose rows expire
 --   raises   VT001; 42501 for a role that neither owns the queue nor may work in it; 25006 in a read-only transaction
--- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in batches
--- of 10000, so that no call holds its locks for long: call it again while one of the counts is 10000.
+-- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in
+-- batches, so that no call holds its locks for long: call it again while has_more is true.
 -- Each step is a subtransaction. A step that fails, or waits too long for a lock, does not undo the others.
 -- A logical subscriber runs only the steps for what replication does not copy: partitions, sequences and table settings.
 CREATE OR REPLACE FUNCTION vtq.maintain(queue text)
@@ -49,6 +50,9 @@ BEGIN
                 errors := errors || jsonb_build_object(step, SQLERRM);
         END;
     END LOOP;
+    IF '10000' IN (report -> 'attempts_removed', report -> 'dead_removed', report -> 'results_expired') THEN
+        report := report || '{"has_more": true}';
+    END IF;
     errors := coalesce(report -> 'errors', errors);
     IF errors <> '{}' THEN
         RAISE WARNING 'maintenance of queue "%" is incomplete: %', queue, errors;
@@ -93,7 +97,9 @@ BEGIN
         WHEN 'priorities' THEN
             PERFORM vtq._fix_priority(queue);
         WHEN 'batches' THEN
-            PERFORM vtq._maintain_batches(queue);
+            IF vtq._maintain_batches_v2(queue) THEN
+                RETURN '{"has_more": true}';
+            END IF;
         WHEN 'backlog' THEN
             PERFORM vtq._sample_backlog(queue);
         WHEN 'sleepers' THEN
@@ -182,12 +188,15 @@ DECLARE
 BEGIN
     CASE step
         WHEN 'attempts_retention' THEN
+            PERFORM vtq._check_no_foreign_code(queue, '{}', ARRAY[to_regclass('vtq._cursor')]) WHERE is_delegated;
             -- Without the dead-letter table it is not known whether the message of an attempt still exists.
             IF setting.attempts_retention IS NOT NULL AND to_regclass(format('vtq.%I', queue || '_dlq')) IS NOT NULL THEN
                 RETURN jsonb_build_object('attempts_removed', vtq._remove_attempts(queue, setting.attempts_retention));
             END IF;
         WHEN 'unique_keys' THEN
-            PERFORM vtq._remove_taken(queue);
+            IF vtq._expire_taken(queue) THEN
+                RETURN '{"has_more": true}';
+            END IF;
         WHEN 'idempotency_keys' THEN
             PERFORM vtq._expire_idempotency_keys(queue, 2000) WHERE has_table_privilege('vtq._idempotency_key', 'DELETE');
         WHEN 'rates' THEN
@@ -311,55 +320,22 @@ EXCEPTION WHEN lock_not_available OR invalid_parameter_value THEN
 END;
 $$;
 
--- vtq._remove_attempts: removes attempts that are past their retention.
---   queue      queue name
---   retention  how long an attempt is kept
---   returns  how many were removed, at most 10000
---   writes   vtq.<queue>_attempts
---   index    _<queue>_attempts_age
--- The attempts of a queued message or of a dead letter are kept, because they explain its state.
-CREATE OR REPLACE FUNCTION vtq._remove_attempts(queue text, retention interval)
-RETURNS bigint
-LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
-SET enable_seqscan = off
-SET enable_bitmapscan = off
-SET jit = off
-AS $$
-DECLARE
-    removed_ct bigint;
-BEGIN
-    EXECUTE format($sql$
-        DELETE FROM vtq.%1$I AS a
-        WHERE a.ctid = ANY (ARRAY(
-            SELECT p.ctid
-            FROM vtq.%1$I AS p
-            WHERE p.ended_at < $1
-                AND NOT EXISTS (SELECT FROM vtq.%2$I AS m WHERE m.msg_id = p.msg_id)
-                AND NOT EXISTS (SELECT FROM vtq.%3$I AS d WHERE d.msg_id = p.msg_id)
-            ORDER BY p.ended_at
-            LIMIT 10000
-        ))
-    $sql$, queue || '_attempts', queue, queue || '_dlq')
-    USING clock_timestamp() - retention;
-    GET DIAGNOSTICS removed_ct = ROW_COUNT;
-    RETURN removed_ct;
-END;
-$$;
-
--- vtq._remove_taken: removes the records of unique keys that no longer affect any message.
+-- vtq._expire_taken: removes the records of unique keys that no longer affect any message.
 --   queue    queue name
+--   returns  whether more may be left
 --   writes   vtq._taken, up to 10000 rows
 --   index    _taken_until, _<queue>_freed
 -- A row is kept while it reserves its key, while undo can restore its message, and while it is the newest
 -- that supersedes an older copy.
-CREATE OR REPLACE FUNCTION vtq._remove_taken(queue text)
-RETURNS void
+CREATE OR REPLACE FUNCTION vtq._expire_taken(queue text)
+RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
+DECLARE
+    removed_ct bigint;
 BEGIN
     EXECUTE format($sql$
         DELETE FROM vtq._taken AS t
@@ -383,6 +359,8 @@ BEGIN
             FOR UPDATE SKIP LOCKED
         ))
     $sql$, queue) USING queue, clock_timestamp();
+    GET DIAGNOSTICS removed_ct = ROW_COUNT;
+    RETURN removed_ct = 10000;
 END;
 $$;
 

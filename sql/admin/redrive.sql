@@ -263,6 +263,7 @@ $$;
 -- vtq._taken_condition: the condition by which a dead letter cannot be moved: another message has its unique_key or id.
 --   queue, to_queue   as in vtq._redrive_some
 --   returns  SQL about a row d. In another queue the message gets a new id, so only the key counts
+-- Without OFFSET, the planner would hash the whole queue for each batch.
 CREATE OR REPLACE FUNCTION vtq._taken_condition(queue text, to_queue text)
 RETURNS text
 LANGUAGE sql
@@ -272,7 +273,7 @@ AS $$
     SELECT format(
         '(CASE WHEN d.unique_key IS NOT NULL THEN vtq._key_conflict(%L, d.unique_key, %L, NULL) IS NOT NULL ELSE false END',
         to_queue, vtq._redrive_origin(queue, to_queue)
-    ) || CASE WHEN queue = to_queue THEN format(' OR EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = d.msg_id)', queue) ELSE '' END
+    ) || CASE WHEN queue = to_queue THEN format(' OR EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = d.msg_id OFFSET 0)', queue) ELSE '' END
         || ')'
 $$;
 

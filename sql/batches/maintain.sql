@@ -1,28 +1,45 @@
 -- Maintenance and repair of batches, and the members of a queue that is dropped.
 
--- vtq._maintain_batches: finishes the batches of a queue, merges their counts, and deletes expired batches.
+-- vtq._maintain_batches_v2: finishes the batches of a queue, merges their counts, and deletes expired batches.
 --   queue    queue name
---   writes   as vtq.batch_finish
+--   returns  whether more expired batches may be left
+--   writes   as vtq.batch_finish; vtq._cursor
 -- It runs with the caller's privileges, and does nothing for a role without the grant batch.
-CREATE OR REPLACE FUNCTION vtq._maintain_batches(queue text)
-RETURNS void
+-- It checks pages of 100 batches, until ten pages have had none to finish. So waiting parents do not make it slower.
+CREATE OR REPLACE FUNCTION vtq._maintain_batches_v2(queue text)
+RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
+    place bigint;
+    after_id bigint;
     ids bigint[];
+    idle_page_ct integer := 0;
 BEGIN
     IF NOT vtq._may_finish() THEN
-        RETURN;
+        RETURN false;
     END IF;
-    ids := ARRAY(SELECT DISTINCT c.batch_id FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue IN (_maintain_batches.queue, ''));
-    PERFORM vtq._cancel_orphans(queue, ids);
-    PERFORM vtq.batch_finish(ids);
-    IF ids <> '{}' THEN
+    place := vtq._take_cursor(queue, 'batches');
+    after_id := coalesce(place, 0);
+    LOOP
+        ids := ARRAY(
+            SELECT DISTINCT i FROM unnest(vtq._pending_batches(queue, after_id) || vtq._pending_batches('', after_id)) AS i
+            ORDER BY i
+            LIMIT 100
+        );
+        after_id := coalesce(ids[100], 0);
+        EXIT WHEN ids = '{}';
+        PERFORM vtq._cancel_orphans(queue, ids);
+        PERFORM vtq.batch_finish(ids);
+        idle_page_ct := idle_page_ct + (NOT FOUND)::integer;
         PERFORM vtq._merge_batch_counts(queue, ids);
         PERFORM vtq._merge_successes(ids) WHERE has_table_privilege('vtq._batch_success', 'DELETE');
-    END IF;
-    PERFORM vtq._expire_batches();
+        -- Without a cursor, only a complete scan reaches every batch.
+        EXIT WHEN after_id = 0 OR idle_page_ct = 10 AND place IS NOT NULL;
+    END LOOP;
+    PERFORM vtq._move_cursor(queue, 'batches', after_id) WHERE after_id <> place;
+    RETURN vtq._expire_batches_v2();
 END;
 $$;
 
@@ -85,12 +102,13 @@ BEGIN
 END;
 $$;
 
--- vtq._expire_batches: deletes batches that have no queued or dead members, and have not changed for 7 days.
---   writes   vtq._batch, vtq._batch_count, vtq._batch_success, vtq._follow_up, for up to 10000 batches
+-- vtq._expire_batches_v2: deletes batches that have no queued or dead members, and have not changed for 7 days.
+--   returns  whether more may be left
+--   writes   vtq._batch, vtq._batch_count, vtq._batch_success, vtq._follow_up, for up to 1000 batches
 --   index    _batch_expiry
 -- A member that can still be restored was dropped within the last day, which counts as a change.
-CREATE OR REPLACE FUNCTION vtq._expire_batches()
-RETURNS void
+CREATE OR REPLACE FUNCTION vtq._expire_batches_v2()
+RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
@@ -98,14 +116,16 @@ DECLARE
     at timestamptz := clock_timestamp();
     expired_id bigint;
     is_needed boolean;
+    checked_ct integer := 0;
 BEGIN
     FOR expired_id IN
         SELECT b.batch_id FROM vtq._batch AS b
         WHERE b.kept_until < at AND vtq._may_read_members(vtq._batch_queues(b.batch_id))
         ORDER BY b.kept_until
-        LIMIT 10000
+        LIMIT 1000
         FOR UPDATE SKIP LOCKED
     LOOP
+        checked_ct := checked_ct + 1;
         is_needed := vtq._missing_member_table(vtq._lock_batch_queues(expired_id)) IS NOT NULL;
         IF NOT is_needed THEN
             SELECT n.queued + n.dead > 0 OR EXISTS (
@@ -123,6 +143,7 @@ BEGIN
             DELETE FROM vtq._batch AS b WHERE b.batch_id = expired_id;
         END IF;
     END LOOP;
+    RETURN checked_ct = 1000;
 END;
 $$;
 

@@ -214,6 +214,13 @@ BEGIN
             "if_emptied": "Nothing. Maintenance searches from the first step."
         },
         {
+            "name": "_cursor", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
+            "subscriber": "write", "owner_writes": "maintenance",
+            "grants": [{"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE"]}],
+            "lifetime": "One row per queue and scan.",
+            "if_emptied": "Nothing. Admission and maintenance begin their scans again."
+        },
+        {
             "name": "_figure", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
             "subscriber": "read", "owner_writes": "maintenance",
             "grants": [

@@ -216,10 +216,15 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 #variable_conflict use_variable
+DECLARE
+    -- With stale statistics, the planner may not use the array for the index. The range limits that scan.
+    first_id CONSTANT bigint := (SELECT min(i) FROM unnest(msg_ids) AS i);
+    last_id CONSTANT bigint := (SELECT max(i) FROM unnest(msg_ids) AS i);
 BEGIN
-    DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run <> 0;
+    DELETE FROM vtq._writable_step AS s
+    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.msg_id BETWEEN first_id AND last_id AND s.run <> 0;
     UPDATE vtq._writable_step AS s SET name = s.batch_id || '/' || s.place
-    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run = 0 AND s.name = '';
+    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.msg_id BETWEEN first_id AND last_id AND s.run = 0 AND s.name = '';
 END;
 $$;
 
@@ -238,9 +243,15 @@ BEGIN
     IF NOT vtq._may_have_steps() THEN
         RETURN;
     END IF;
+    -- vtq._vacate_ids explains the ranges.
     UPDATE vtq._writable_step AS s SET state = 'open', error = NULL
-    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run = 0 AND s.name = '' AND s.state = 'cancelled';
-    msg_ids := ARRAY(SELECT DISTINCT s.msg_id FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.parked_ct IS NOT NULL);
+    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run = 0 AND s.name = '' AND s.state = 'cancelled'
+        AND s.msg_id BETWEEN (SELECT min(i) FROM unnest(msg_ids) AS i) AND (SELECT max(i) FROM unnest(msg_ids) AS i);
+    msg_ids := ARRAY(
+        SELECT DISTINCT s.msg_id FROM vtq._readable_step AS s
+        WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.parked_ct IS NOT NULL
+            AND s.msg_id BETWEEN (SELECT min(i) FROM unnest(msg_ids) AS i) AND (SELECT max(i) FROM unnest(msg_ids) AS i)
+    );
     IF msg_ids = '{}' THEN
         RETURN;
     END IF;

@@ -57,9 +57,19 @@ BEGIN
                 ORDER BY m.ready_at, m.msg_id
                 LIMIT 10000
             ),
+            -- Messages in flight can fill the front for hours.
+            behind AS (
+                SELECT m.ctid, m.msg_id, m.read_ct, m.lane, vtq._is_leased(m), vtq._state(m, $5, $3, $2)
+                FROM vtq.%1$I AS m
+                WHERE m.priority = $1 AND m.ready_at BETWEEN vtq._low_water_at($5, $1) AND $2 AND m.vt <= $2
+                    AND (SELECT count(*) FROM front AS f WHERE f.state = 'in_flight') > 5000
+                ORDER BY m.ready_at, m.msg_id
+                OFFSET (SELECT count(*) FROM front AS f WHERE f.state <> 'in_flight')
+                LIMIT 5000
+            ),
             found AS MATERIALIZED (
                 SELECT f.tid
-                FROM front AS f
+                FROM (TABLE front UNION ALL TABLE behind) AS f
                 WHERE f.state IN ('exhausted', 'expired')
                     OR (
                         f.state IN ('ready', 'superseded') AND f.is_leased

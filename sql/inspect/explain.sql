@@ -33,6 +33,7 @@ DECLARE
     waits_for_dlq boolean;
     wait_reason text;
     limited_by text;
+    isolation text;
     next_token timestamptz;
     result jsonb := jsonb_build_object('queue', queue, 'msg_id', msg_id);
     history jsonb;
@@ -61,6 +62,9 @@ BEGIN
     SELECT w.wait_reason INTO wait_reason FROM vtq._wait_reasons(setting, ARRAY[msg_id], at) AS w;
     IF m.state = 'ready' THEN
         SELECT h.says, h.next_at INTO limited_by, next_token FROM vtq._queue_hold(setting, at) AS h;
+        IF wait_reason = 'worker' AND (m.is_suspect OR m.is_leased) THEN
+            SELECT s.isolation INTO isolation FROM vtq._describe_suspects(queue, ARRAY[m.msg_id], true, true) AS s;
+        END IF;
     ELSIF wait_reason = 'key_rate' THEN
         next_token := vtq._held_by_key_rate(setting, m.lane, m.awaits_turn, m.due_at, at);
         limited_by := format(
@@ -77,6 +81,8 @@ BEGIN
         'wait_reason', wait_reason,
         'why', CASE
             WHEN limited_by IS NOT NULL THEN limited_by
+            WHEN isolation = 'only_suspect' THEN 'two leases in a row have expired, so it waits for a worker without another suspect'
+            WHEN isolation = 'worker' THEN 'its last lease expired, and it may have crashed a worker, so it waits for one that can run it alone'
             WHEN m.steps ? 'waits_for' THEN vtq._explain_wait(m.steps -> 'waits_for', m.due_at, m.deadline, at)
             WHEN wait_reason = 'unknown_kind' THEN format(
                 'its last worker had no handler for the kind; the next delivery is due at %s, in %s',
@@ -94,13 +100,6 @@ BEGIN
             ELSE vtq._explain_state(setting, m.state, m.next_at, m.vt, m.deadline, m.is_leased AND NOT m.is_interrupted, at)
         END || CASE
             WHEN m.state = 'ready' AND m.awaits_turn THEN vtq._explain_isolation()
-            WHEN m.state = 'ready' AND (m.is_suspect OR m.is_leased) THEN coalesce((
-                SELECT CASE s.isolation
-                    WHEN 'only_suspect' THEN '. Two workers have died with it, so it waits for a worker without another suspect'
-                    WHEN 'worker' THEN '. It may have crashed a worker, so it waits for a worker that can run it alone'
-                END
-                FROM vtq._describe_suspects(queue, ARRAY[m.msg_id], true, true) AS s
-            ), '')
             WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder > 0 AND NOT waits_for_dlq THEN
                 '; its previous delivery recorded no outcome, so it may have crashed a worker'
             WHEN m.state IN ('delayed', 'retrying', 'waiting') AND history -> -1 ->> 'reason' = vtq._postponement_reason() THEN

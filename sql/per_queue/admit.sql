@@ -1,6 +1,6 @@
 -- vtq."_QUEUE.admit": admits due arrivals to their lanes, and fills those lanes. sql/core/row.sql explains the stages.
 --   writes   vtq."QUEUE"
---   index    _QUEUE_arrivals, _QUEUE_arriving, _QUEUE_lanes
+--   index    _QUEUE_arriving, _QUEUE_lanes
 -- Only heads are visible to reads, so a million waiting messages cost reads nothing.
 -- An admission never waits. If another session has locked a lane, or a row that is needed, that lane is left to the next read.
 CREATE FUNCTION vtq."_QUEUE.admit"()
@@ -13,15 +13,14 @@ SET enable_bitmapscan = off
 SET jit = off
 SET enable_hashjoin = off
 SET enable_mergejoin = off
+SET enable_sort = off
 AS $body$
 #variable_conflict use_variable
 DECLARE
     at timestamptz := clock_timestamp();
     now_position bigint := vtq._position_at(at);
     setting record;
-    first_lane text;
-    next_lane text;
-    has_wrapped boolean := false;
+    candidates text[];
     lanes text[];
     arrivals record;
     last record;
@@ -41,130 +40,123 @@ DECLARE
     unfilled text[];
     old_heads bigint[];
 BEGIN
-    -- 1. Lock the lane of the oldest arrival and the lanes after it in the index, wrapping around at the end. So no lane
-    -- starves, and a lane with a million arrivals blocks no other. At most 40 are locked, because each lock is held until
-    -- the commit and the server's lock table holds only a few thousand.
-    SELECT m.lane INTO first_lane
-    FROM vtq."QUEUE" AS m
-    WHERE vtq._is_arriving(m) AND m.arrives_at <= at
-    ORDER BY m.arrives_at, m.msg_id
-    LIMIT 1;
     -- Checked before the locks are taken, so that no lane is locked in vain, and again under the locks.
     IF NOT vtq._sees_all() THEN
         RETURN;
     END IF;
-    next_lane := first_lane;
-    FOR i IN 1..40 LOOP
-        EXIT WHEN next_lane IS NULL;
-        IF pg_try_advisory_xact_lock(hashtextextended('vtq.lane.QUEUE.' || next_lane, 0)) THEN
-            lanes := lanes || next_lane;
-        END IF;
-        SELECT m.lane INTO next_lane FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.lane > next_lane ORDER BY m.lane LIMIT 1;
-        IF next_lane IS NULL AND NOT has_wrapped THEN
-            has_wrapped := true;
-            SELECT m.lane INTO next_lane FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.lane > '' ORDER BY m.lane LIMIT 1;
-        END IF;
-        EXIT WHEN has_wrapped AND next_lane >= first_lane;
-    END LOOP;
-    IF lanes IS NULL OR NOT vtq._sees_all() THEN
-        RETURN;
-    END IF;
-
-    -- 2. Lock the messages that have arrived in them.
+    candidates := vtq."_QUEUE.due_lanes"(at);
     SELECT q.exclusive_limit, q.key_rate_limit IS NULL AND q.group_on_dead = 'continue' AS is_plain INTO setting
     FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
-    FOR arrivals IN
-        SELECT a.lane, vtq._is_group(a.lane) AS is_group, min(a.lane_place) AS first_position, array_agg(a.msg_id) AS ids,
-            array_agg(a.arrives_at) AS times, array_agg(a.lane_place) AS positions,
-            array_agg(a.is_returning) AS are_returning, array_agg(a.is_undelayed) AS are_undelayed
-        FROM (
-            SELECT m.msg_id, m.lane, m.arrives_at, vtq._position(m) AS lane_place, m.lane_place IS NOT NULL AS is_returning,
-                vtq._is_undelayed(m) AS is_undelayed
-            FROM vtq."QUEUE" AS m
-            WHERE m.msg_id = ANY (ARRAY(
-                    SELECT due.msg_id
-                    FROM unnest(lanes) AS l (lane)
-                    CROSS JOIN LATERAL (
-                        SELECT m.msg_id FROM vtq."QUEUE" AS m
-                        WHERE m.lane = l.lane AND vtq._is_arriving(m) AND m.arrives_at <= at
-                        ORDER BY m.arrives_at, m.msg_id
-                        -- The statements for a lane cost as much as admitting five of its messages.
-                        LIMIT greatest(200 / cardinality(lanes), 12)
-                    ) AS due
-                ))
-                -- The coalesce keeps the planner from using the index of arrivals, which would scan every entry.
-                AND coalesce(m.arrives_at <= at, false)
-            ORDER BY m.lane, CASE WHEN NOT vtq._is_group(m.lane) THEN m.arrives_at END, m.msg_id
-            FOR UPDATE SKIP LOCKED
-        ) AS a
-        GROUP BY a.lane
-    LOOP
-        SELECT m.msg_id, vtq._lane_position(m) AS lane_place, vtq._is_head(m) AS is_head INTO last
-        FROM vtq."QUEUE" AS m WHERE m.lane = arrivals.lane AND vtq._is_admitted(m)
-        ORDER BY vtq._lane_position(m) DESC, m.msg_id DESC LIMIT 1;
-        first := last;
-        IF last.msg_id IS NOT NULL THEN
-            -- A concurrent transaction that ends a head cannot see this admission, and would promote nothing or the wrong
-            -- message. To make it wait, lock the rows that it needs: all heads of an exclusive key, or the last message of a
-            -- group. The group's first message is locked too if an arrival goes between the two, or if it is next.
-            IF arrivals.is_group THEN
-                IF NOT last.is_head THEN
-                    SELECT m.msg_id, vtq._lane_position(m) AS lane_place, vtq._is_head(m) AS is_head INTO first
-                    FROM vtq."QUEUE" AS m WHERE m.lane = arrivals.lane AND vtq._is_admitted(m)
-                    ORDER BY vtq._lane_position(m), m.msg_id LIMIT 1;
-                END IF;
-                guard_ids := CASE
-                    WHEN first.msg_id = last.msg_id OR first.is_head AND arrivals.first_position > last.lane_place THEN ARRAY[last.msg_id]
-                    ELSE ARRAY[first.msg_id, last.msg_id]
-                END;
-            ELSE
-                guard_ids := ARRAY(
-                    SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.lane = arrivals.lane AND vtq._is_head(m)
-                    ORDER BY vtq._lane_position(m), m.msg_id LIMIT setting.exclusive_limit
-                );
+
+    -- This repeats only if other sessions have locked a needed row in each lane.
+    WHILE ids = '{}' AND candidates <> '{}' LOOP
+        -- 1. Lock up to 40 lanes. Each lock is held until the commit, and the server's lock table holds only a few thousand.
+        lanes := '{}';
+        WHILE cardinality(lanes) < 40 AND candidates <> '{}' LOOP
+            IF pg_try_advisory_xact_lock(hashtextextended('vtq.lane.QUEUE.' || candidates[1], 0)) THEN
+                lanes := lanes || candidates[1];
             END IF;
-            SELECT count(*) AS ct, array_agg(g.msg_id) FILTER (WHERE g.is_head) AS heads INTO guards
-            FROM (
-                SELECT m.msg_id, vtq._is_head(m) AS is_head FROM vtq."QUEUE" AS m
-                WHERE m.msg_id = ANY (guard_ids) AND coalesce(vtq._is_admitted(m), false)
-                FOR UPDATE SKIP LOCKED
-            ) AS g;
-            CONTINUE WHEN guards.ct < cardinality(guard_ids);
-            old_heads := old_heads || guards.heads;
+            candidates := array_remove(candidates, candidates[1]);
+        END LOOP;
+        IF lanes = '{}' OR NOT vtq._sees_all() THEN
+            RETURN;
         END IF;
 
-        -- 3. Give them their positions. A group is admitted in order, so an arrival that another session has locked also
-        -- holds back the later ones.
-        SELECT m.arrives_at, m.msg_id INTO skipped FROM vtq."QUEUE" AS m
-        WHERE arrivals.is_group AND m.lane BETWEEN arrivals.lane AND arrivals.lane AND vtq._is_arriving(m) AND m.msg_id <> ALL (arrivals.ids)
-        ORDER BY m.lane, m.arrives_at, m.msg_id LIMIT 1;
-        latest_position := NULL;
-        lowest := cardinality(ids) + 1;
-        FOR i IN 1..cardinality(arrivals.ids) LOOP
-            CONTINUE WHEN (arrivals.times[i], arrivals.ids[i]) > (skipped.arrives_at, skipped.msg_id);
-            lane_position := arrivals.positions[i];
-            IF NOT (arrivals.is_group AND arrivals.are_returning[i]) THEN
-                -- The clock may have been set back: see vtq._is_undelayed. Under an exclusive key, the heads stay first.
-                IF arrivals.are_undelayed[i] AND arrivals.ids[i] > last.msg_id OR last.lane_place > now_position OR NOT arrivals.is_group THEN
-                    lane_position := greatest(lane_position, last.lane_place + (arrivals.ids[i] < last.msg_id)::integer);
+        -- 2. Lock the messages that have arrived in them.
+        FOR arrivals IN
+            SELECT a.lane, vtq._is_group(a.lane) AS is_group, min(a.lane_place) AS first_position, array_agg(a.msg_id) AS ids,
+                array_agg(a.arrives_at) AS times, array_agg(a.lane_place) AS positions,
+                array_agg(a.is_returning) AS are_returning, array_agg(a.is_undelayed) AS are_undelayed
+            FROM (
+                SELECT m.msg_id, m.lane, m.arrives_at, vtq._position(m) AS lane_place, m.lane_place IS NOT NULL AS is_returning,
+                    vtq._is_undelayed(m) AS is_undelayed
+                FROM vtq."QUEUE" AS m
+                WHERE m.msg_id = ANY (ARRAY(
+                        SELECT due.msg_id
+                        FROM unnest(lanes) AS l (lane)
+                        CROSS JOIN LATERAL (
+                            SELECT m.msg_id FROM vtq."QUEUE" AS m
+                            -- With a plain "=", the planner could choose _QUEUE_arrivals and scan the arrivals of all lanes.
+                            WHERE m.lane = ANY (ARRAY[l.lane]) AND vtq._is_arriving(m) AND m.arrives_at <= at
+                            ORDER BY m.lane, m.arrives_at, m.msg_id
+                            -- The statements for a lane cost as much as admitting five of its messages.
+                            LIMIT greatest(200 / cardinality(lanes), 12)
+                        ) AS due
+                    ))
+                    -- The coalesce keeps the planner from using the index of arrivals, which would scan every entry.
+                    AND coalesce(m.arrives_at <= at, false)
+                ORDER BY m.lane, CASE WHEN NOT vtq._is_group(m.lane) THEN m.arrives_at END, m.msg_id
+                FOR UPDATE SKIP LOCKED
+            ) AS a
+            GROUP BY a.lane
+        LOOP
+            SELECT m.msg_id, vtq._lane_position(m) AS lane_place, vtq._is_head(m) AS is_head INTO last
+            FROM vtq."QUEUE" AS m WHERE m.lane = arrivals.lane AND vtq._is_admitted(m)
+            ORDER BY vtq._lane_position(m) DESC, m.msg_id DESC LIMIT 1;
+            first := last;
+            IF last.msg_id IS NOT NULL THEN
+                -- A concurrent transaction that ends a head cannot see this admission, and would promote nothing or the wrong
+                -- message. To make it wait, lock the rows that it needs: all heads of an exclusive key, or the last message of a
+                -- group. The group's first message is locked too if an arrival goes between the two, or if it is next.
+                IF arrivals.is_group THEN
+                    IF NOT last.is_head THEN
+                        SELECT m.msg_id, vtq._lane_position(m) AS lane_place, vtq._is_head(m) AS is_head INTO first
+                        FROM vtq."QUEUE" AS m WHERE m.lane = arrivals.lane AND vtq._is_admitted(m)
+                        ORDER BY vtq._lane_position(m), m.msg_id LIMIT 1;
+                    END IF;
+                    guard_ids := CASE
+                        WHEN first.msg_id = last.msg_id OR first.is_head AND arrivals.first_position > last.lane_place THEN ARRAY[last.msg_id]
+                        ELSE ARRAY[first.msg_id, last.msg_id]
+                    END;
+                ELSE
+                    guard_ids := ARRAY(
+                        SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.lane = arrivals.lane AND vtq._is_head(m)
+                        ORDER BY vtq._lane_position(m), m.msg_id LIMIT setting.exclusive_limit
+                    );
                 END IF;
-                IF arrivals.are_undelayed[i] THEN
-                    lane_position := greatest(lane_position, latest_position);
-                    latest_position := lane_position;
-                END IF;
+                SELECT count(*) AS ct, array_agg(g.msg_id) FILTER (WHERE g.is_head) AS heads INTO guards
+                FROM (
+                    SELECT m.msg_id, vtq._is_head(m) AS is_head FROM vtq."QUEUE" AS m
+                    WHERE m.msg_id = ANY (guard_ids) AND coalesce(vtq._is_admitted(m), false)
+                    FOR UPDATE SKIP LOCKED
+                ) AS g;
+                CONTINUE WHEN guards.ct < cardinality(guard_ids);
+                old_heads := old_heads || guards.heads;
             END IF;
-            ids := ids || arrivals.ids[i];
-            positions := positions || lane_position;
-            IF lane_position < positions[lowest] THEN
-                lowest := cardinality(ids);
+
+            -- 3. Give them their positions. A group is admitted in order, so an arrival that another session has locked also
+            -- holds back the later ones.
+            SELECT m.arrives_at, m.msg_id INTO skipped FROM vtq."QUEUE" AS m
+            WHERE arrivals.is_group AND m.lane BETWEEN arrivals.lane AND arrivals.lane AND vtq._is_arriving(m) AND m.msg_id <> ALL (arrivals.ids)
+            ORDER BY m.lane, m.arrives_at, m.msg_id LIMIT 1;
+            latest_position := NULL;
+            lowest := cardinality(ids) + 1;
+            FOR i IN 1..cardinality(arrivals.ids) LOOP
+                CONTINUE WHEN (arrivals.times[i], arrivals.ids[i]) > (skipped.arrives_at, skipped.msg_id);
+                lane_position := arrivals.positions[i];
+                IF NOT (arrivals.is_group AND arrivals.are_returning[i]) THEN
+                    -- The clock may have been set back: see vtq._is_undelayed. Under an exclusive key, the heads stay first.
+                    IF arrivals.are_undelayed[i] AND arrivals.ids[i] > last.msg_id OR last.lane_place > now_position OR NOT arrivals.is_group THEN
+                        lane_position := greatest(lane_position, last.lane_place + (arrivals.ids[i] < last.msg_id)::integer);
+                    END IF;
+                    IF arrivals.are_undelayed[i] THEN
+                        lane_position := greatest(lane_position, latest_position);
+                        latest_position := lane_position;
+                    END IF;
+                END IF;
+                ids := ids || arrivals.ids[i];
+                positions := positions || lane_position;
+                IF lane_position < positions[lowest] THEN
+                    lowest := cardinality(ids);
+                END IF;
+            END LOOP;
+            IF last.msg_id IS NULL AND setting.is_plain THEN
+                -- If no option can delay them, the first arrivals of an empty lane become heads immediately, which saves a write.
+                new_heads := new_heads || CASE WHEN arrivals.is_group THEN ids[lowest:lowest] ELSE arrivals.ids[:setting.exclusive_limit] END;
+            ELSIF (arrivals.is_group AND first.is_head) IS NOT TRUE THEN
+                unfilled := unfilled || arrivals.lane;
             END IF;
         END LOOP;
-        IF last.msg_id IS NULL AND setting.is_plain THEN
-            -- If no option can delay them, the first arrivals of an empty lane become heads immediately, which saves a write.
-            new_heads := new_heads || CASE WHEN arrivals.is_group THEN ids[lowest:lowest] ELSE arrivals.ids[:setting.exclusive_limit] END;
-        ELSIF (arrivals.is_group AND first.is_head) IS NOT TRUE THEN
-            unfilled := unfilled || arrivals.lane;
-        END IF;
     END LOOP;
     -- vtq._is_among_leases explains width_bucket, and ack.sql the record.
     SELECT array_agg(a.msg_id) AS ids, array_agg(a.lane_place) AS positions, array_agg(a.msg_id = ANY (new_heads)) AS are_heads INTO admitted

@@ -47,7 +47,8 @@ BEGIN
     SELECT m.lane INTO first_lane
     FROM vtq."QUEUE" AS m
     WHERE m.priority = waiting.priority AND vtq._awaits_turn(m)
-        AND m.msg_id >= waiting.oldest + floor(random() * (waiting.newest - waiting.oldest))::bigint
+        -- Without the subquery, each row would draw another number, and an early one would nearly always win.
+        AND m.msg_id >= (SELECT waiting.oldest + floor(random() * (waiting.newest - waiting.oldest + 1))::bigint)
     ORDER BY m.ready_at, m.msg_id
     LIMIT 1;
     -- The first pass walks from first_lane to the last lane, the second from the start up to first_lane.
@@ -97,7 +98,8 @@ BEGIN
     END IF;
     -- At most 40 lanes, because each lock is held until the commit and the server's lock table holds only a few thousand.
     lanes := ARRAY(
-        SELECT s.lane FROM unnest(stalled[:40]) AS s (lane) WHERE pg_try_advisory_xact_lock(hashtextextended('vtq.lane.QUEUE.' || s.lane, 0))
+        SELECT s.lane FROM (SELECT u FROM unnest(stalled) AS u ORDER BY random() LIMIT 40) AS s (lane)
+        WHERE pg_try_advisory_xact_lock(hashtextextended('vtq.lane.QUEUE.' || s.lane, 0))
     );
     IF NOT vtq._sees_all() THEN
         RETURN 0;

@@ -39,6 +39,7 @@ $$;
 --   returns  at: the database's clock · due_in: the time until it is due, 0 or less if it is · its definition ·
 --            next_at: null if no worker has computed it yet
 --   index    _schedule_due
+-- The first half is reserved for runs that can be sent now, so that new schedules and locked queues do not hold them back.
 CREATE OR REPLACE FUNCTION vtq._due_in(queues text[], qty integer, only_name text)
 RETURNS TABLE (
     at timestamptz,
@@ -63,17 +64,50 @@ DECLARE
     started timestamptz := clock_timestamp();
 BEGIN
     RETURN QUERY
+    -- This is only computed if a run is late.
+    WITH silence AS MATERIALIZED (SELECT g.* FROM vtq._silences(queues, started) AS g),
+    selected AS NOT MATERIALIZED (
+        SELECT s.name, s.queue, s.due_at FROM vtq._schedule AS s
+        WHERE s.due_at < 'infinity' AND (only_name IS NULL OR s.name = only_name) AND (queues IS NULL OR s.queue = ANY (queues))
+    ),
+    picked AS MATERIALIZED (
+        SELECT u.name, row_number() OVER (ORDER BY bool_or(u.can_send) DESC, u.due_at, u.name) AS place
+        FROM (
+            (
+                SELECT c.name, c.due_at, true AS can_send FROM selected AS c
+                WHERE c.due_at > '-infinity' AND c.due_at <= started AND c.queue <> ALL ((SELECT vtq._locked_queues())::text[])
+                ORDER BY c.due_at, c.name
+                LIMIT qty / 2
+            )
+            UNION ALL
+            (SELECT c.name, c.due_at, false FROM selected AS c ORDER BY c.due_at, c.name LIMIT qty)
+        ) AS u
+        GROUP BY u.name, u.due_at
+        ORDER BY 2
+        LIMIT qty
+    )
     -- For a backlog entry the clock stops at the change, so the caller computes the runs that were due then.
-    SELECT least(started, (vtq._backlog_head(s) ->> 'replaced_at')::timestamptz),
-        CASE WHEN isfinite(s.due_at) THEN s.due_at - started ELSE interval '0' END, s.name, s.revision,
+    SELECT least(started, (vtq._backlog_head(s.stored) ->> 'replaced_at')::timestamptz, s.pause_end),
+        CASE WHEN isfinite(e.due_at) THEN e.due_at - started ELSE interval '0' END, e.name, e.revision,
         -- Every worker can parse this stand-in for an interval. vtq._fire replaces the runs that it computes.
         CASE WHEN vtq._interval_seconds(e.cron) IS NULL THEN e.cron ELSE '@yearly' END,
-        e.timezone, e.missed, e.missed_cap, e.grace, CASE WHEN isfinite(e.next_at) THEN e.next_at END
-    FROM vtq._schedule AS s
-    CROSS JOIN LATERAL vtq._effective_schedule(s) AS e
-    WHERE s.due_at < 'infinity' AND (only_name IS NULL OR s.name = only_name) AND (queues IS NULL OR s.queue = ANY (queues))
-    ORDER BY s.due_at, s.name
-    LIMIT qty;
+        e.timezone,
+        CASE
+            WHEN e.missed <> 'skip' OR NOT isfinite(e.next_at) OR e.next_at >= started - e.grace THEN e.missed
+            -- It has failed, or it was paused.
+            WHEN e.due_at <> e.next_at OR greatest(e.resumed_at, e.paused_until) >= e.next_at THEN e.missed
+            WHEN EXISTS (SELECT FROM silence AS g WHERE g.ended - greatest(g.began, e.next_at) > e.grace) THEN e.missed
+            -- The run has only waited for other schedules.
+            ELSE 'once'
+        END,
+        e.missed_cap, CASE WHEN s.pause_end IS NULL THEN e.grace ELSE interval '0' END,
+        CASE WHEN isfinite(e.next_at) THEN e.next_at END
+    FROM picked AS p
+    CROSS JOIN LATERAL (
+        SELECT r AS stored, vtq._unhandled_pause_end(r, started) AS pause_end FROM vtq._schedule AS r WHERE r.name = p.name OFFSET 0
+    ) AS s
+    CROSS JOIN LATERAL vtq._effective_schedule(s.stored) AS e
+    ORDER BY p.place;
 END;
 $$;
 
@@ -103,7 +137,7 @@ AS $$
 DECLARE
     caller text := vtq._caller();
     scheduled text[] := ARRAY(SELECT DISTINCT s.queue FROM vtq._schedule AS s WHERE s.queue = ANY (queues));
-    served text[] := ARRAY(SELECT q FROM unnest(scheduled) AS q WHERE vtq._missing_grants(q, caller, 'work'::text) IS NULL);
+    served text[] := ARRAY(SELECT q FROM unnest(scheduled) AS q WHERE vtq._missing_grants(q, caller, 'work_without_notices'::text) IS NULL);
 BEGIN
     IF cardinality(scheduled) > 0 AND cardinality(served) = 0 THEN
         PERFORM vtq._check_worker(scheduled[1], caller);
@@ -116,7 +150,8 @@ $$;
 --   name, revision, seen_next_at   the schedule as the caller read it; seen_next_at null: not computed yet
 --   ticks       the times of the runs to send, in order
 --   next_at     the first run after the sent and skipped ones; null if there is none
---   skipped_ct  how many runs are skipped. For an interval, these three arguments are ignored
+--   skipped_ct  how many runs are skipped. For an interval, the database computes these three arguments. Any tick
+--               then only means that the caller has not found the run missed
 --   returns  the runs that this call sent, with their msg_ids. No rows if another worker was first, or if the schedule
 --            has changed meanwhile. A run that the unique key skips has no row, and is counted in overlap_ct
 --   writes   vtq.<queue>, vtq._tick, vtq._schedule, vtq._result
@@ -149,6 +184,7 @@ DECLARE
     needs_owner boolean := NOT is_planner;
     sent integer := 0;
     overlapped timestamptz[] := '{}';
+    pause_end timestamptz;
     tick timestamptz;
     run record;
 BEGIN
@@ -166,11 +202,17 @@ BEGIN
         schedule := vtq._effective_schedule(stored);
     END IF;
     IF vtq._interval_seconds(schedule.cron) IS NOT NULL THEN
+        pause_end := vtq._unhandled_pause_end(stored, started);
+        IF pause_end IS NOT NULL THEN
+            schedule.grace := interval '0';
+        ELSIF schedule.missed = 'skip' AND cardinality(ticks) > 0 THEN
+            schedule.missed := 'once';
+        END IF;
         SELECT r.ticks, r.next_at, r.skipped_ct INTO ticks, next_at, skipped_ct
-        FROM vtq._interval_runs(schedule, least(started, (vtq._backlog_head(stored) ->> 'replaced_at')::timestamptz)) AS r;
+        FROM vtq._interval_runs(schedule, least(started, (vtq._backlog_head(stored) ->> 'replaced_at')::timestamptz, pause_end)) AS r;
     END IF;
     IF is_planner AND skipped_ct > 0 AND NOT has_table_privilege('vtq._tick', 'INSERT') THEN
-        needs_owner := vtq._missing_grants(stored.queue, current_user::text, 'work'::text) IS NULL;
+        needs_owner := vtq._missing_grants(stored.queue, current_user::text, 'work_without_notices'::text) IS NULL;
     END IF;
     IF needs_owner OR cardinality(ticks) > 0 AND NOT (
         has_table_privilege('vtq._tick', 'INSERT')
@@ -253,27 +295,25 @@ SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_variable
 DECLARE
-    target text := (SELECT s.queue FROM vtq._schedule AS s WHERE s.name = _fire_as_owner.name);
+    stored vtq._schedule;
     later timestamptz := coalesce(next_at, 'infinity');
     added_at timestamptz;
     receiver text;
     has_keys boolean;
 BEGIN
-    IF target IS NULL THEN
-        RETURN;
-    END IF;
-    PERFORM vtq._check_worker(target, vtq._caller());
-    PERFORM vtq._lock_as_owner(target);
-    -- The lock keeps the schedule from being changed to another queue than the one that was checked.
-    SELECT s.added_at, (vtq._effective_schedule(s)).queue, vtq._has_keys(vtq._effective_schedule(s)) INTO added_at, receiver, has_keys
+    -- The lock keeps the schedule's queue from changing. Only the worker that gets it pays for the checks, whose errors release it.
+    SELECT s.* INTO stored
     FROM vtq._schedule AS s
-    WHERE s.name = _fire_as_owner.name AND s.queue = target
+    WHERE s.name = _fire_as_owner.name AND vtq._first_run(s.next_at, s.backlog) <= coalesce(seen_next_at, '-infinity')
     FOR UPDATE SKIP LOCKED;
     IF NOT FOUND THEN
         RETURN;
     END IF;
+    PERFORM vtq._check_worker(stored.queue, vtq._caller());
+    PERFORM vtq._lock_as_owner(stored.queue);
+    SELECT e.added_at, e.queue, vtq._has_keys(e) INTO added_at, receiver, has_keys FROM vtq._effective_schedule(stored) AS e;
     -- Runs that were due before a change go to the queue that the schedule had then.
-    IF receiver <> target THEN
+    IF receiver <> stored.queue THEN
         PERFORM vtq._lock_as_owner(receiver);
     END IF;
     -- A message with keys is inserted by a per-queue function, which must be the owner's and ignore temporary types.

@@ -151,6 +151,7 @@ BEGIN
         FROM (
             SELECT t.msg_id, count(*) AS ct FROM vtq._tick AS t
             WHERE t.name = s.name AND t.tick_at > coalesce(s.last_tick_at, '-infinity') AND t.reason IN ('sent', 'overlap')
+                AND s.last_overlap_at > coalesce(s.last_tick_at, '-infinity')
             GROUP BY t.msg_id
         ) AS k
     )

@@ -45,7 +45,7 @@ COMMENT ON FUNCTION vtq.schedule_runs(text, integer)
 --            last_success_at: null if none is known
 --   index    primary keys
 -- Pauses and overlaps do not count. A missed run counts until a later one is sent, so a deployment that costs a frequent
--- schedule one run changes nothing here. It examines 20 runs of each schedule.
+-- schedule one run changes nothing here. It examines up to 20 runs of each schedule.
 CREATE OR REPLACE FUNCTION vtq.schedule_outcomes()
 RETURNS TABLE (
     name text,
@@ -120,12 +120,28 @@ BEGIN
             GROUP BY s.queue
         ) AS q
         CROSS JOIN LATERAL vtq._locate_runs(q.queue, q.msg_ids) AS l
+    ),
+    -- A role with only the grant fire cannot track its runs. The latest finished one is enough for a summary.
+    archived AS MATERIALIZED (
+        SELECT q.queue, a.*
+        FROM (
+            SELECT u.queue, array_agg(u.msg_id) AS msg_ids
+            FROM (
+                SELECT s.queue, s.msg_id, row_number() OVER (PARTITION BY s.name ORDER BY s.tick_at DESC) AS place
+                FROM stored AS s
+                WHERE s.msg_id IS NOT NULL AND s.state IS NULL
+                    AND s.queue || '/' || s.msg_id NOT IN (SELECT l.queue || '/' || l.msg_id FROM located AS l)
+            ) AS u
+            WHERE u.place = 1 OR only_name IS NOT NULL
+            GROUP BY u.queue
+        ) AS q
+        CROSS JOIN LATERAL vtq._archived_runs(q.queue, q.msg_ids) AS a
     )
     SELECT s.name, s.tick_at, s.reason,
         CASE WHEN s.reason IN ('sent', 'manual') THEN coalesce(l.state, s.state, 'unknown') ELSE s.reason END,
         s.run_ct, s.queue, s.msg_id, CASE WHEN l.state IS NULL THEN s.ended_at ELSE l.ended_at END, l.error, s.last_success_at
     FROM stored AS s
-    LEFT JOIN located AS l ON l.queue = s.queue AND l.msg_id = s.msg_id;
+    LEFT JOIN (TABLE located UNION ALL TABLE archived) AS l ON l.queue = s.queue AND l.msg_id = s.msg_id;
 END;
 $$;
 
@@ -160,8 +176,33 @@ EXCEPTION WHEN SQLSTATE 'VT999' OR insufficient_privilege OR lock_not_available 
 END;
 $$;
 
+-- vtq._archived_runs: like vtq._locate_runs, for the runs that are in the archive.
+--   returns  state: done or superseded
+--   index    primary key
+CREATE OR REPLACE FUNCTION vtq._archived_runs(queue text, msg_ids bigint[])
+RETURNS TABLE (msg_id bigint, state text, ended_at timestamptz, error text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+SET lock_timeout = '100ms'
+AS $$
+BEGIN
+    RETURN QUERY EXECUTE format($sql$
+        SELECT DISTINCT ON (a.msg_id) a.msg_id, CASE WHEN a.superseded_by IS NULL THEN 'done' ELSE 'superseded' END, a.archived_at, NULL::text
+        FROM vtq.%I AS a
+        WHERE a.msg_id = ANY ($1)
+        ORDER BY a.msg_id, a.archived_at DESC
+    $sql$, queue || '_archive') USING msg_ids;
+    RAISE EXCEPTION USING ERRCODE = 'VT999';
+EXCEPTION WHEN SQLSTATE 'VT999' OR insufficient_privilege OR lock_not_available OR undefined_table THEN
+    RETURN;
+END;
+$$;
+
 -- vtq._stored_runs: the latest runs of schedules, with their recorded ends.
---   only_name  one schedule; null: all, without their pauses and overlaps
+--   only_name  one schedule; null: all, without their pauses and overlaps, and only back to their newest success
 --   qty        the row limit for each schedule
 --   returns  run: only its name for a schedule without runs. Its msg_id is null unless it names the run's own message:
 --            an overlap stores that of an earlier run, and a recreated queue issues its IDs again
@@ -181,6 +222,12 @@ AS $$
     LEFT JOIN LATERAL (
         SELECT l.* FROM vtq._tick AS l
         WHERE l.name = s.name AND (only_name IS NOT NULL OR l.reason NOT IN ('paused', 'overlap'))
+            AND l.tick_at >= coalesce((
+                SELECT n.tick_at
+                FROM (SELECT a.* FROM vtq._tick AS a WHERE only_name IS NULL AND a.name = s.name ORDER BY a.tick_at DESC LIMIT qty) AS n
+                WHERE n.is_tracked AND (SELECT e.state FROM vtq._result AS e WHERE e.queue = n.queue AND e.msg_id = n.msg_id) = 'done'
+                LIMIT 1
+            ), '-infinity')
         ORDER BY l.tick_at DESC
         LIMIT qty
     ) AS t ON true

@@ -102,7 +102,10 @@ BEGIN
         'SELECT ARRAY(SELECT unnest($1) EXCEPT SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1)'
         ' EXCEPT SELECT d.msg_id FROM vtq.%I AS d WHERE d.msg_id = ANY ($1))', queue, queue || '_dlq'
     ) INTO msg_ids USING msg_ids;
-    DELETE FROM vtq._writable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run <> 0;
+    -- vtq._vacate_ids explains the range.
+    DELETE FROM vtq._writable_step AS s
+    WHERE s.queue = queue AND s.msg_id = ANY (msg_ids) AND s.run <> 0
+        AND s.msg_id BETWEEN (SELECT min(i) FROM unnest(msg_ids) AS i) AND (SELECT max(i) FROM unnest(msg_ids) AS i);
 END;
 $$;
 

@@ -252,6 +252,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_SCHEDULE_OUTCOMES,
         oldest_revision: 1,
     },
+    Migration {
+        version: 20,
+        name: "add_cursors",
+        files: files!("schema/vtq._cursor"),
+        is_there: "true",
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -277,6 +284,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/catalog",
     "core/concurrent_ddl",
     "core/ids",
+    "core/cursors",
     "core/dead_letter",
     "core/deleted_dead_letters",
     "core/description",
@@ -328,6 +336,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "admin/grant",
     "admin/maintain",
     "admin/move",
+    "admin/old_attempts",
     "admin/options",
     "admin/ownership",
     "admin/paced_redrive",
@@ -404,6 +413,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "schedules/fire",
     "schedules/history",
     "schedules/intervals",
+    "schedules/lateness",
     "schedules/list",
     "schedules/outcomes",
     "schedules/plan",
@@ -429,7 +439,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "shards/route";
     per_queue!(
         "vtq", "per_queue", "read", "quick_claim", "ack", "extend", "send", "send_batch", "enqueue", "after_removal",
-        "postpone", "admit", "advance", "fill", "free", "send_keyed", "end"
+        "postpone", "due_lanes", "admit", "advance", "fill", "free", "send_keyed", "end"
     )
 );
 

@@ -402,6 +402,7 @@ AS $$
         SELECT 'role.missing_queue_grants', CASE lacks.purpose WHEN 'read' THEN 'note' ELSE 'warning' END, format('role %s', p.role),
             format('it may %s queue %s, but lacks related privileges, so some of its calls fail', CASE lacks.purpose
                 WHEN 'send' THEN 'send to' WHEN 'send_unique' THEN 'send to' WHEN 'read' THEN 'inspect'
+                WHEN 'fire' THEN 'send schedules to'
                 WHEN 'work' THEN 'process' WHEN 'signal' THEN 'signal the messages of' ELSE 'operate'
             END, p.queue),
             lacks.remedy
@@ -413,7 +414,7 @@ AS $$
                 WHEN p.sends AND p.settles AND p.loses_notices THEN '{work,operate}'::text[]
                 WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'
                 WHEN p.settles THEN '{work}'
-                WHEN p.sends THEN '{send}'
+                WHEN p.sends THEN '{send,fire}'
                 WHEN p.updates THEN '{signal,read}'
                 ELSE '{read}'
             END) WITH ORDINALITY AS u (purpose, position)

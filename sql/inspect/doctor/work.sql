@@ -124,7 +124,19 @@ DECLARE
 BEGIN
     RETURN QUERY
     SELECT f.code, 'warning', format('schedule %s', s.name), f.says, f.remedy
-    FROM vtq._schedule AS s
+    FROM (
+        SELECT s.name, s.queue, s.next_at, s.due_at, s.added_at, s.error, s.error_at
+        FROM vtq._schedule AS s
+        LEFT JOIN vtq._queue AS q ON q.queue = s.queue
+        WHERE coalesce(s.paused_until, '-infinity') <= at
+            AND (
+                q.queue IS NULL
+                OR s.queue = ANY (queues)
+                AND (s.error IS NOT NULL OR greatest(s.due_at, s.added_at) < at - interval '5 min')
+            )
+        ORDER BY s.name COLLATE "C"
+        LIMIT 20
+    ) AS s
     LEFT JOIN vtq._queue AS q ON q.queue = s.queue
     CROSS JOIN LATERAL (
         SELECT CASE
@@ -175,20 +187,13 @@ BEGIN
         ORDER BY c.position
         LIMIT 1
     ) AS f
-    WHERE coalesce(s.paused_until, '-infinity') <= at
-        AND (
-            q.queue IS NULL
-            OR s.queue = ANY (queues)
-            AND (s.error IS NOT NULL OR greatest(s.due_at, s.added_at) < at - interval '5 min')
-        )
-    ORDER BY s.name COLLATE "C"
-    LIMIT 20;
+    ORDER BY s.name COLLATE "C";
 END;
 $$;
 
 -- vtq._doctor_overlaps: reports the schedules of a queue that keep skipping runs, because a job has their unique key.
 --   queue    queue name
---   returns  as vtq._diagnose, in order of name
+--   returns  as vtq._diagnose
 --   index    _<queue>_unique, _tick_pk
 -- A few skipped runs are what the key is for. It takes 10 in a row, or a job that was over an hour old at the last one.
 CREATE OR REPLACE FUNCTION vtq._doctor_overlaps(queue text)
@@ -217,7 +222,8 @@ BEGIN
         FROM (SELECT (v.schedule).*, v.skipped_cts FROM vtq._visible_schedules(_doctor_overlaps.queue) AS v) AS s
         WHERE s.last_overlap_at > coalesce(s.last_tick_at, '-infinity')
             AND (s.paused_until > at) IS NOT TRUE
-        ORDER BY s.name COLLATE "C"
+        -- The schedules that have sent nothing for longest are the likeliest to be blocked.
+        ORDER BY s.last_overlap_at - coalesce(s.last_tick_at, s.added_at) DESC, s.name COLLATE "C"
         LIMIT 20
     LOOP
         EXECUTE format(

@@ -162,6 +162,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (17, "keep_rates_and_dead_counts"),
             (18, "record_worker_states"),
             (19, "record_schedule_outcomes"),
+            (20, "add_cursors"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -247,6 +248,7 @@ async fn second_migration_changes_nothing() {
         "keep_rates_and_dead_counts",
         "record_worker_states",
         "record_schedule_outcomes",
+        "add_cursors",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

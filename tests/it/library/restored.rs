@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 19] = [
+const ALL: [(i32, &str); 20] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -48,6 +48,7 @@ const ALL: [(i32, &str); 19] = [
     (17, "keep_rates_and_dead_counts"),
     (18, "record_worker_states"),
     (19, "record_schedule_outcomes"),
+    (20, "add_cursors"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -93,6 +94,7 @@ async fn missing_catalog_tables_are_recreated() {
         "_batch_success",
         "_default",
         "_durable_rate",
+        "_cursor",
         "_figure",
         "_former",
         "_forward",

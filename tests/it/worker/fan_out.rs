@@ -17,7 +17,7 @@ use super::{Fixture, until};
 /// After this, only the worker's own call can finish a batch.
 const NO_SWEEPS: &str = "
     CREATE OR REPLACE FUNCTION vtq._sweep_batches(queue text) RETURNS void LANGUAGE sql AS '';
-    CREATE OR REPLACE FUNCTION vtq._maintain_batches(queue text) RETURNS void LANGUAGE sql AS ''";
+    CREATE OR REPLACE FUNCTION vtq._maintain_batches_v2(queue text) RETURNS boolean LANGUAGE sql AS 'SELECT false'";
 
 /// A fixture with the queue `next`, and a batch whose follow-ups go there.
 async fn fixture() -> (Fixture, Batch) {

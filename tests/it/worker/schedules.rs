@@ -240,3 +240,18 @@ async fn schedule_whose_queue_is_locked_blocks_no_other() {
     drop(stop);
     task.await.unwrap().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_is_sent_behind_more_locked_schedules_than_a_poll_returns() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    let setup = "SELECT vtq.schedule_add(n::text, '@yearly', 'q', '1', missed => 'once') FROM generate_series(100, 250) AS n;
+        UPDATE vtq._schedule SET next_at = date_trunc('second', now()), due_at = date_trunc('second', now())";
+    fixture.client.batch_execute(setup).await.unwrap();
+    let locker = fixture.db.client().await;
+    locker.batch_execute("BEGIN; SELECT FROM vtq._schedule WHERE name < '250' FOR UPDATE").await.unwrap();
+
+    let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
+
+    until("the last schedule's run", async || fixture.archived().await == 1).await;
+    worker.stop().await;
+}

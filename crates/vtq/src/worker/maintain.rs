@@ -34,7 +34,7 @@ const IDLE: Duration = Duration::from_secs(300);
 const IDLE_QUEUES: usize = 50;
 /// The limit of that growth. `vtq doctor` reports a queue that has not been maintained for two hours.
 const LONGEST_IDLE: Duration = Duration::from_secs(90 * 60);
-/// The maximum number of 10000-row batches per round. Remaining rows are removed in the next round.
+/// The maximum number of batches per round. Remaining rows are removed in the next round.
 const BATCHES: usize = 20;
 /// After this many deliveries a queue is maintained at the `BUSY` interval, however many other queues the worker has.
 const MANY: u64 = 1000;
@@ -209,8 +209,7 @@ async fn run_batches(
     for _ in 0..BATCHES {
         let done = client.bounded(limit, WHAT, maintain::maintain(client, name)).await?;
         failed_steps = done.get("errors").and_then(Value::as_object).map(describe);
-        let is_full = |key: &str| done.get(key).and_then(Value::as_u64) == Some(10_000);
-        let has_more = is_full("attempts_removed") || is_full("dead_removed") || is_full("results_expired");
+        let has_more = done.get("has_more").is_some();
         if !has_more || begin_until.is_some_and(|until| Instant::now() >= until) {
             break;
         }

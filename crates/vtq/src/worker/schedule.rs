@@ -18,7 +18,7 @@ use crate::worker::shared::idle::SHORTEST_IDLE_TIMER;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::WakeReason;
 
-/// The most schedules that one poll returns.
+/// The most schedules that one poll returns, unless some of them do not advance.
 const QTY: i32 = 100;
 /// The poll intervals when nothing is due, with and without notifications of new schedules. Ten idle workers together
 /// poll 10 or 30 times per minute.
@@ -33,13 +33,17 @@ const RETRY_WHEN_LOCKED: Duration = Duration::from_secs(1);
 const RETRY_IN: Duration = Duration::from_secs(10);
 /// The retry delay for an expression or time zone that cannot be parsed. A newer worker may know the time zone.
 const REREAD_IN: Duration = Duration::from_secs(300);
-/// The retry delay after the role was denied permission to read schedules, and the longest one for firing a schedule.
+/// The longest retry delay after the role was denied permission to fire a schedule.
 const REFUSED: Duration = Duration::from_secs(300);
 /// The shortest retry delay after the role was denied permission to fire a schedule.
 const FIRST_REFUSED: Duration = Duration::from_secs(2);
 
 /// A schedule's name, its revision, and its first scheduled run that was neither sent nor skipped.
 type Progress = (String, i64, Option<DateTime<Utc>>);
+
+fn progress(due: &Due) -> Progress {
+    (due.name.clone(), due.revision, due.next_at)
+}
 
 /// When the role was first denied permission to fire a schedule that is still due.
 struct Refusal {
@@ -67,6 +71,8 @@ struct State {
     /// The last error reported for each schedule.
     reported: HashMap<String, String>,
     was_refused: bool,
+    /// How many due schedules did not advance in the last poll. They must not hide those behind them.
+    stalled_ct: i32,
     /// When the next schedule is due or is retried, as of the last poll.
     next_due_at: Option<Instant>,
 }
@@ -87,7 +93,11 @@ pub(super) async fn run(shared: Arc<Shared>, lender: Arc<Lender>) {
         let due_at = Instant::now() + wait;
         tokio::select! {
             () = shared.stop.cancelled() => return,
-            () = shared.schedules_changed.notified() => tokio::time::sleep_until(due_at.min(began + MIN_POLL_INTERVAL)).await,
+            () = shared.schedules_changed.notified() => {
+                // A grant may have been repaired.
+                state.avoided.retain(|name, _| !state.refusals.contains_key(name));
+                tokio::time::sleep_until(due_at.min(began + MIN_POLL_INTERVAL)).await;
+            }
             () = sleep(&shared, wait, state.next_due_at) => {}
         }
     }
@@ -125,7 +135,8 @@ async fn poll(shared: &Shared, session: &mut Session, state: &mut State) -> Opti
     let client = session.client().await?;
     let longest = if shared.is_listening() { POLL_WHEN_LISTENING } else { POLL_WITHOUT_NOTIFICATIONS };
     let queues = shared.queue_names();
-    let found = match session.bounded("find due schedules", due_for(&*client, &queues, QTY)).await {
+    let qty = QTY + 2 * state.stalled_ct;
+    let found = match session.bounded("find due schedules", due_for(&*client, &queues, qty)).await {
         Ok(found) => found,
         Err(error) => {
             let wait = session.failed(&error).or(error.is_retryable().then_some(RETRY_WHEN_LOCKED));
@@ -139,9 +150,17 @@ async fn poll(shared: &Shared, session: &mut Session, state: &mut State) -> Opti
     let mut wait = later.first().map_or(longest, |next| next.due_in.min(longest));
     state.next_due_at = later.first().and_then(|next| Instant::now().checked_add(next.due_in));
     let mut seen = HashSet::new();
-    state
-        .refusals
-        .retain(|name, refusal| now.iter().any(|due| due.name == *name && due.revision == refusal.revision));
+    let revisions: HashMap<_, _> = now.iter().map(|due| (&due.name, due.revision)).collect();
+    state.refusals.retain(|name, refusal| revisions.get(name) == Some(&refusal.revision));
+    let is_stalled = |due: &&Due| {
+        state.refusals.contains_key(&due.name)
+            || state.avoided.contains_key(&due.name)
+            || state.seen.contains(&progress(due))
+    };
+    state.stalled_ct = now.iter().filter(is_stalled).count() as i32;
+    if state.stalled_ct == qty {
+        wait = Duration::ZERO;
+    }
     for mut due in now {
         if let Some(&until) = state.avoided.get(&due.name) {
             wait = wait.min(until.saturating_duration_since(Instant::now()));
@@ -152,7 +171,7 @@ async fn poll(shared: &Shared, session: &mut Session, state: &mut State) -> Opti
         if shared.stop.is_cancelled() {
             return None;
         }
-        let progress = (due.name.clone(), due.revision, due.next_at);
+        let progress = progress(&due);
         // A schedule that advances may already be due again, so poll again immediately. If it has not advanced, wait
         // before retrying.
         wait = wait.min(if state.seen.contains(&progress) { RETRY_WHEN_LOCKED } else { Duration::ZERO });
@@ -224,5 +243,5 @@ fn refused(shared: &Shared, state: &mut State, error: &Error) -> Duration {
     if !std::mem::replace(&mut state.was_refused, true) {
         shared.events.emit_with_cause(WorkerEvent::SchedulesRefused { error: chain(error) }, Some(error));
     }
-    if error.kind() == ErrorKind::PermissionDenied { REFUSED } else { RETRY_IN }
+    if error.kind() == ErrorKind::PermissionDenied { POLL_WITHOUT_NOTIFICATIONS } else { RETRY_IN }
 }

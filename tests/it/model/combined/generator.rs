@@ -3,6 +3,7 @@
 
 mod by_id;
 mod family;
+mod many_keys;
 mod steps;
 mod tries;
 
@@ -36,6 +37,9 @@ pub(super) const FIRST_TRY_SEED: u64 = 1 << 43;
 
 /// Added to any other seed, this also generates the calls of `by_id`.
 pub(super) const BY_ID_SEED: u64 = 1 << 44;
+
+/// Added to a seed without steps, this begins the history with more lanes than an admission takes.
+pub(super) const MANY_KEYS_SEED: u64 = 1 << 45;
 
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
@@ -204,6 +208,7 @@ impl Generator {
     pub(super) fn new(seed: u64) -> (Self, Setup) {
         let mut rng = StdRng::seed_from_u64(seed);
         let (has_calls_by_id, seed) = (seed & BY_ID_SEED != 0, seed & !BY_ID_SEED);
+        let (has_many_keys, seed) = (seed & MANY_KEYS_SEED != 0, seed & !MANY_KEYS_SEED);
         let administers = seed >= FIRST_ADMIN_SEED;
         let has_steps = seed >= FIRST_STEP_SEED;
         let is_quick = seed >= FIRST_QUICK_SEED && !seed.is_multiple_of(8);
@@ -299,6 +304,8 @@ impl Generator {
             generator.beginning = steps.into_iter();
         } else if has_late_child {
             generator.beginning = generator.late_child().into_iter();
+        } else if has_many_keys {
+            generator.beginning = generator.many_keys(if seed.is_multiple_of(2) { 3 } else { 1 }).into_iter();
         }
         (generator, setup)
     }

@@ -31,6 +31,7 @@ const SEEDS: u64 = 30;
 const ADMIN_SEEDS: u64 = 14;
 const STEP_SEEDS: u64 = 20;
 const BY_ID_SEEDS: u64 = 8;
+const MANY_KEYS_SEEDS: u64 = 2;
 const RESTORE_SEEDS: u64 = 2;
 const STEPS: usize = 80;
 
@@ -98,6 +99,11 @@ async fn histories_that_reschedule_follow_the_rules() {
 async fn histories_that_retry_families_follow_the_rules() {
     let needed = format!("{} retried_family", coverage::FAMILY_STEPS);
     search_seeds(generator::BY_ID_SEED + generator::FIRST_STEP_SEED, BY_ID_SEEDS, &needed).await;
+}
+
+#[tokio::test]
+async fn histories_with_more_keys_than_an_admission_takes_follow_the_rules() {
+    search_seeds(generator::MANY_KEYS_SEED, MANY_KEYS_SEEDS, "vtq.read").await;
 }
 
 /// The rules know nothing of a restore, so every batch and every parent must end as it would without one.

@@ -99,7 +99,7 @@ pub(super) struct Payload {
     pub(super) patch: i64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
     Group(u8),
     Exclusive(u8),

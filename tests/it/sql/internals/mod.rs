@@ -8,6 +8,8 @@ mod audit;
 #[cfg(feature = "all-tests")]
 mod batches;
 #[cfg(feature = "all-tests")]
+mod bounds;
+#[cfg(feature = "all-tests")]
 mod breaker;
 #[cfg(feature = "all-tests")]
 mod dead_letter;
@@ -52,6 +54,8 @@ mod recovery;
 mod repair;
 #[cfg(feature = "all-tests")]
 mod schedule;
+#[cfg(feature = "all-tests")]
+mod schedule_bursts;
 #[cfg(feature = "all-tests")]
 mod schedule_intervals;
 #[cfg(feature = "all-tests")]

@@ -186,3 +186,31 @@ async fn worker_may_declare_an_unchanged_schedule() {
 
     assert_eq!(worker.schedule_add(&declared).await.unwrap(), vtq::Created::Existing);
 }
+
+#[tokio::test]
+async fn outcomes_of_a_role_that_only_fires_come_from_the_archive() {
+    let s = overdue(2, ", missed => 'all'").await;
+    s.run(r#"SELECT vtq.set_queue('q', '{"on_ack": "archive"}')"#).await;
+
+    with_grants(&s, &["fire"]).await.run(FIRE).await;
+    s.run(ACK).await;
+
+    assert_eq!(runs(&s).await, ["done", "done"]);
+    assert!(
+        s.value::<bool>("SELECT outcome = 'done' AND last_success_at <= now() FROM vtq.schedule_outcomes()")
+            .await
+    );
+    assert_eq!(s.count("vtq.doctor() WHERE object LIKE 'role %fire%'").await, 0);
+}
+
+#[tokio::test]
+async fn schedules_and_maintenance_need_no_privileges_on_the_queue_for_notices() {
+    let s = overdue(1, ", missed => 'once'").await;
+    let worker = with_grants(&s, &["work"]).await;
+    s.run(r#"SELECT vtq.create_queue('alerts'), vtq.set_queue('q', '{"on_dead": "alerts"}')"#).await;
+
+    worker.run(FIRE).await;
+
+    assert_eq!(runs(&s).await, ["pending"]);
+    assert!(!worker.value::<bool>("SELECT vtq.maintain('q') ? 'errors'").await);
+}

@@ -131,7 +131,7 @@ async fn worker_role_gets_no_privileges_on_another_queue() {
         "DELETE FROM vtq.q_attempts",
         "SELECT vtq._maintain_tables('q')",
         "SELECT vtq._remove_attempts('q', '0')",
-        "SELECT vtq._drop_archive('q', '0'), vtq._compact('q'), vtq._remove_taken('q')",
+        "SELECT vtq._drop_archive('q', '0'), vtq._compact('q'), vtq._expire_taken('q')",
     ] {
         assert_eq!(worker.code(sql).await, "42501", "{sql}");
     }

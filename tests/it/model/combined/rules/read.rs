@@ -1,8 +1,12 @@
 //! The rules of a read: which messages it may deliver, and which it must deliver.
 
+use std::collections::BTreeSet;
+
 use super::super::step::{Reader, VISIBILITY_TIMEOUT};
 use super::super::world::{Id, Lane, Lease, Message, Stage, State, World};
 use super::{Check, Verdict};
+
+const LANES_PER_ADMISSION: usize = 40;
 
 impl Check<'_> {
     pub(super) fn read(&mut self, reader: Reader, qty: usize) -> Verdict {
@@ -82,9 +86,16 @@ impl Check<'_> {
             || has_removed
             || !repairs && self.visibility.needs_repair[self.queue as usize];
         let state = |message: &Message| world.state(message, self.now);
+        let is_arriving = |message: &Message| message.observed.stage == Stage::Arriving;
+        let is_admitted =
+            |m: &&Message| !is_arriving(m) && self.before.get_queued(m.id).is_some_and(is_arriving);
+        let admitted_lanes: BTreeSet<_> =
+            world.queued(self.queue).filter(is_admitted).map(|m| m.lane).collect();
+        let is_admission_full = admitted_lanes.len() >= LANES_PER_ADMISSION;
         for message in world.queued(self.queue).filter(|m| state(m) == State::Ready) {
             let is_deliverable = match message.lane {
                 None => !has_removed || !self.before.has_newer_copy(message),
+                _ if is_admission_full && world.lane_of(message).any(is_arriving) => false,
                 _ if skips_lanes || !repairs && world.lane_of(message).any(|m| state(m).is_final()) => false,
                 Some(Lane::Exclusive(_)) => {
                     message.lease.is_some()

@@ -1,0 +1,92 @@
+-- vtq."_QUEUE.due_lanes": lanes with due arrivals, in the order in which an admission takes them.
+--   at       the current time
+--   returns  up to 240 lanes, with duplicates
+--   writes   vtq._cursor
+--   index    _QUEUE_arrivals, _QUEUE_arriving, _QUEUE_line, primary key
+-- Usually the oldest arrivals name all such lanes. A backlog may hide others, so then the lanes also take turns by name.
+CREATE FUNCTION vtq."_QUEUE.due_lanes"(at timestamptz)
+RETURNS text[]
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET enable_sort = off
+SET jit = off
+AS $body$
+#variable_conflict use_variable
+DECLARE
+    oldest text[];
+    lanes text[];
+    -- The cursor has a message of the lane at which the walk continues, because other queues' workers may not see its key.
+    place bigint;
+    first_lane text;
+    next_lane text;
+    next_id bigint;
+    is_due boolean;
+    has_wrapped boolean := false;
+BEGIN
+    oldest := ARRAY(
+        SELECT m.lane FROM vtq."QUEUE" AS m
+        WHERE vtq._is_arriving(m) AND m.arrives_at <= at
+        ORDER BY m.arrives_at, m.msg_id
+        LIMIT 200
+    );
+    IF cardinality(oldest) < 200 THEN
+        RETURN oldest;
+    END IF;
+
+    -- The lanes of the oldest arrival, and of the newest sends of each priority.
+    lanes := oldest[:1] || ARRAY(
+        SELECT n.lane
+        FROM unnest((SELECT q.priorities FROM vtq._queue AS q WHERE q.queue = 'QUEUE')) AS l (priority)
+        CROSS JOIN LATERAL (
+            SELECT DISTINCT s.lane
+            FROM (
+                SELECT m.lane, m.arrives_at FROM vtq."QUEUE" AS m
+                WHERE m.priority = l.priority
+                ORDER BY m.ready_at DESC, m.msg_id DESC
+                LIMIT 4
+            ) AS s
+            WHERE s.arrives_at <= at AND s.lane <> oldest[1]
+        ) AS n
+        LIMIT 20
+    );
+
+    place := vtq._take_cursor('QUEUE', 'lanes');
+    SELECT m.lane INTO first_lane FROM vtq."QUEUE" AS m WHERE m.msg_id = place;
+    IF first_lane IS NULL THEN
+        SELECT coalesce(m.lane, oldest[1]) INTO first_lane FROM vtq."QUEUE" AS m
+        WHERE m.msg_id >= (SELECT min(r.msg_id) + floor(random() * (max(r.msg_id) - min(r.msg_id) + 1))::bigint FROM vtq."QUEUE" AS r)
+        ORDER BY m.msg_id
+        LIMIT 1;
+    END IF;
+    SELECT m.lane, m.msg_id, m.arrives_at <= at INTO next_lane, next_id, is_due FROM vtq."QUEUE" AS m
+    WHERE vtq._is_arriving(m) AND m.lane >= first_lane
+    ORDER BY m.lane, m.arrives_at
+    LIMIT 1;
+    FOR step IN 1..42 LOOP
+        EXIT WHEN next_lane IS NOT NULL AND (cardinality(lanes) = 40 OR step = 42);
+        EXIT WHEN has_wrapped AND (next_lane < first_lane) IS NOT TRUE;
+        IF is_due AND next_lane <> ALL (lanes) THEN
+            lanes := lanes || next_lane;
+        END IF;
+        has_wrapped := has_wrapped OR next_lane IS NULL;
+        -- A lane's first entry is its earliest. Stop at the next one that is due, or after 250 that are not.
+        SELECT e.lane, e.msg_id, e.arrives_at <= at INTO next_lane, next_id, is_due
+        FROM (
+            SELECT m.lane, m.msg_id, m.arrives_at, row_number() OVER (ORDER BY m.lane, m.arrives_at ROWS UNBOUNDED PRECEDING) AS n
+            FROM vtq."QUEUE" AS m
+            WHERE vtq._is_arriving(m) AND m.lane > coalesce(next_lane, '')
+            ORDER BY m.lane, m.arrives_at
+            LIMIT 250
+        ) AS e
+        WHERE e.arrives_at <= at OR e.n = 250
+        LIMIT 1;
+    END LOOP;
+    IF next_id <> place THEN
+        PERFORM vtq._move_cursor('QUEUE', 'lanes', next_id);
+    END IF;
+    RETURN lanes || oldest;
+END;
+$body$;
