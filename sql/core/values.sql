@@ -346,7 +346,7 @@ AS $$
         WHEN s.seconds < 3600 THEN concat_ws(' ', s.whole_seconds / 60 || ' min', nullif(s.whole_seconds % 60, 0) || ' s')
         WHEN s.seconds < 86400 THEN concat_ws(' ', s.whole_seconds / 3600 || ' h', nullif(s.whole_seconds % 3600 / 60, 0) || ' min')
         WHEN s.seconds < 172800 THEN concat_ws(' ', '1 day', nullif(s.whole_seconds % 86400 / 3600, 0) || ' h')
-        ELSE format('%s days', s.whole_seconds / 86400)
+        ELSE s.whole_seconds / 86400 || ' days'
     END
     FROM (SELECT extract(epoch FROM $1) AS seconds, floor(extract(epoch FROM $1))::bigint AS whole_seconds) AS s
 $$;

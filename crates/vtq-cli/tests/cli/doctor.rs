@@ -59,3 +59,15 @@ async fn doctor_fails_if_it_cannot_run_its_checks() {
     let away = run(bare(&["doctor", "--database-url", "postgres://u@127.0.0.1:1/d"])).failed();
     assert!(away.contains("cannot connect"), "{away}");
 }
+
+#[tokio::test]
+async fn unknown_duration_is_not_printed_as_a_unit_alone() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    cli.sql("SELECT vtq.send('orders', '1'); UPDATE vtq.orders SET priority = 7").await;
+    cli.run(&["queue", "set", "orders", "--timeout", "none"]).expect(0);
+
+    let (doctor, lint) = (cli.run(&["doctor"]).stdout(), cli.run(&["lint", "--drain", "30s"]).stdout());
+
+    assert!(doctor.contains("it has 1 message ready\n") && doctor.contains("vtq start"), "{doctor}");
+    assert!(lint.contains("timeout is none and the drain"), "{lint}");
+}
