@@ -27,10 +27,15 @@ impl QueueName {
     /// # Errors
     /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument), with the reason that the name is invalid.
     pub fn new(name: &str) -> Result<Self> {
-        match broken_rule(name) {
-            None => Ok(Self(name.into())),
-            Some(why) => Err(Error::invalid(format!("{} is not a queue name: {why}; {RULE}", quoted(name)))),
-        }
+        let Some(why) = broken_rule(name) else { return Ok(Self(name.into())) };
+        let owner = RESERVED_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix));
+        let advice = match owner.filter(|queue| broken_rule(queue).is_none()) {
+            Some(queue) => {
+                format!("that name is reserved for a table of the queue `{queue}`, so try `{queue}`")
+            }
+            None => RULE.to_owned(),
+        };
+        Err(Error::invalid(format!("{} is not a queue name: {why}; {advice}", quoted(name))))
     }
 
     /// Returns the name as text.

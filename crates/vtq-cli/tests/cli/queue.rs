@@ -176,7 +176,8 @@ async fn invalid_names_are_rejected_as_in_sql() {
     for name in ["", "a.b", "a b", "\"; DROP TABLE x;--", "$1", "_x", "é", "orders ", "orders_dlq", "Orders"]
     {
         let refusal = cli.run(&["queue", "create", "--", name]).failed();
-        assert!(refusal.contains("a queue name is 1 to 47 bytes"), "{refusal}");
+        let rule = if name == "orders_dlq" { "it ends in _dlq" } else { "a queue name is 1 to 47 bytes" };
+        assert!(refusal.contains(rule), "{refusal}");
     }
     for name in ["image-worker", "pg_x", "select", "1", &"q".repeat(47)] {
         cli.run(&["queue", "create", name]).done();
