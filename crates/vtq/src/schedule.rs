@@ -21,6 +21,8 @@ use tokio_postgres::types::FromSqlOwned;
 pub use self::cron::Cron;
 pub(crate) use self::due::{Due, due, due_for};
 pub use self::info::{ScheduleInfo, ScheduleState};
+#[doc(hidden)]
+pub use self::interval::readable;
 pub use self::missed::Missed;
 pub use self::runs::{Run, RunOutcome, ScheduleOutcome};
 use crate::client::Vtq;

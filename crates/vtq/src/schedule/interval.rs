@@ -16,6 +16,14 @@ pub(super) fn read(expression: &str) -> Option<Result<i64, &'static str>> {
     })
 }
 
+/// Formats an expression for people. An interval gets the largest unit that divides it, as in `@every 90m`.
+pub fn readable(expression: &str) -> String {
+    let Some(Ok(seconds)) = read(expression) else { return expression.to_owned() };
+    let units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds % length == 0).unwrap_or((1, 's'));
+    format!("{KEYWORD} {}{unit}", seconds / length)
+}
+
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
