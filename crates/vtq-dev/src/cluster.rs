@@ -273,7 +273,7 @@ impl Cluster {
 }
 
 pub(crate) fn tcp_url(password: &str, port: u16, db: &str) -> String {
-    format!("postgresql://postgres:{password}@127.0.0.1:{port}/{}", percent_encode(db))
+    format!("postgresql://postgres:{}@127.0.0.1:{port}/{}", percent_encode(password), percent_encode(db))
 }
 
 fn free_port() -> Result<u16, Error> {

@@ -7,6 +7,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 
 use nix::fcntl::{Flock, FlockArg};
 
@@ -44,6 +47,11 @@ impl From<io::Error> for Failure {
 /// Returns the installed PostgreSQL, or else a private copy.
 pub(crate) fn installed_or_private_copy(account: &Account) -> Result<Binaries, Error> {
     Binaries::search(account).or_else(|missing| private_copy(account, &missing))
+}
+
+/// Returns the copies that earlier runs have downloaded.
+pub(crate) fn cached_copies(account: &Account) -> impl Iterator<Item = Binaries> {
+    Source::ALL.into_iter().filter_map(|source| source.cached(&cache_dir(account)?, account))
 }
 
 /// Returns the cached copy, and downloads it first if necessary. `missing` is the error of the search for an installed one.
@@ -118,6 +126,21 @@ fn lock(cache: &Path) -> io::Result<Flock<File>> {
     Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into())
 }
 
+/// Prints a dot for each second of a download.
+fn with_progress<T>(download: impl FnOnce() -> T) -> T {
+    let (running, ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
+                let _ = write!(io::stderr(), ".");
+            }
+            let _ = writeln!(io::stderr());
+        });
+        let _running = running;
+        download()
+    })
+}
+
 impl Source {
     /// In order of preference: the distribution's packages are the smaller download.
     const ALL: [Self; 2] = [Self::Apt, Self::Conda];
@@ -171,7 +194,7 @@ impl Source {
         }
         // The tool inherits the lock as its standard input, so the lock lasts until the tool exits, even if this
         // process is killed.
-        let output = self.command(tool, cache, &prefix).stdin(lock.try_clone()?).output()?;
+        let output = with_progress(|| self.command(tool, cache, &prefix).stdin(lock.try_clone()?).output())?;
         let installed = if output.status.signal().is_some() {
             Err(Failure::Interrupted)
         } else if output.status.success() {

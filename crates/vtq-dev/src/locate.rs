@@ -18,12 +18,16 @@ pub(crate) const OLDEST: u32 = 14;
 const VARIABLE: &str = "VTQ_PG_BIN";
 
 /// Where packages put them; `*` stands for a version, and the newest is tried first.
-const FOLDERS: [&str; 5] = [
+const FOLDERS: [&str; 9] = [
     "/usr/lib/postgresql/*/bin",
     "/usr/pgsql-*/bin",
     "/opt/homebrew/opt/postgresql@*/bin",
     "/usr/local/pgsql/bin",
     "/Library/PostgreSQL/*/bin",
+    "/Applications/Postgres.app/Contents/Versions/*/bin",
+    "/usr/local/opt/postgresql@*/bin",
+    "/home/linuxbrew/.linuxbrew/opt/postgresql@*/bin",
+    "/opt/local/lib/postgresql*/bin",
 ];
 
 /// A usable pair of `initdb` and `postgres`.
@@ -43,7 +47,9 @@ impl Binaries {
             (None, Some(folder)) => (folder.as_path(), VARIABLE),
             (None, None) => return Ok(None),
         };
-        for folder in inside(named) {
+        // The programs run in other working directories.
+        let resolved = named.canonicalize().ok().filter(|_| named.is_relative());
+        for folder in inside(resolved.as_deref().unwrap_or(named)) {
             match probe(&folder, account) {
                 Ok(major) => return Ok(Some(Self { folder, major })),
                 Err(Rejection::Absent) => continue,
@@ -62,6 +68,11 @@ impl Binaries {
             }
             Err(Rejection::Unusable(why)) => Err(Error::new(why)),
         }
+    }
+
+    /// Returns every usable installation on the system.
+    pub(crate) fn installed(account: &Account) -> impl Iterator<Item = Self> {
+        candidates().into_iter().filter_map(|folder| Self::at(&folder, account).ok())
     }
 
     /// Searches the system.
@@ -122,7 +133,7 @@ fn probe(folder: &Path, account: &Account) -> Result<u32, Rejection> {
 }
 
 /// `postgres (PostgreSQL) 18beta1 (Debian ...)` is 18.
-fn major_version(text: &str) -> Option<u32> {
+pub(crate) fn major_version(text: &str) -> Option<u32> {
     let version = text.split_once("(PostgreSQL) ")?.1;
     let digits = version.find(|c: char| !c.is_ascii_digit()).unwrap_or(version.len());
     version[..digits].parse().ok()

@@ -9,6 +9,7 @@
 //! | `server.lock` | The server's processes, which inherit it |
 
 mod address;
+mod clients;
 mod daemon;
 mod data;
 mod detach;
@@ -39,6 +40,9 @@ const MARKERS: [&str; 8] = [
     "pyproject.toml",
 ];
 
+/// The file that names a project's root, so that people can identify the storage of a removed project.
+const ROOT_FILE: &str = "project";
+
 /// How long a reset waits for the session of a command that has just exited.
 const SESSION_END_LIMIT: Duration = Duration::from_secs(3);
 
@@ -57,12 +61,35 @@ impl Project {
     /// If the directory does not exist, or the user has no home directory.
     pub fn containing(directory: &Path) -> Result<Self, Error> {
         let directory = canonical(directory)?;
-        let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
-        let root = directory
-            .ancestors()
-            .take_while(|each| Some(*each) != home.as_deref())
-            .find(|each| MARKERS.iter().any(|marker| each.join(marker).exists()));
+        let root = ancestors(&directory).find(|each| MARKERS.iter().any(|marker| each.join(marker).exists()));
         Self::at(root.unwrap_or(&directory))
+    }
+
+    /// Returns the project whose database a directory uses: the nearest one with data in the same repository or
+    /// package, or else the one that [contains](Self::containing) the directory. So a new manifest changes nothing.
+    ///
+    /// # Errors
+    /// If the directory does not exist, or the user has no home directory.
+    pub fn used_in(directory: &Path) -> Result<Self, Error> {
+        let package = Self::containing(directory)?;
+        let directory = canonical(directory)?;
+        let top = ancestors(&directory).find(|each| each.join(".git").exists()).unwrap_or(&package.root);
+        for root in directory.ancestors().take_while(|each| each.starts_with(top)) {
+            let project = Self::at(root)?;
+            // 0.5.0 recorded no root, and preferred the package's data to that of a directory inside it.
+            let is_abandoned =
+                root != package.root && package.has_data() && !project.storage_dir().join(ROOT_FILE).exists();
+            if project.has_data() && !is_abandoned {
+                return Ok(project);
+            }
+        }
+        Ok(package)
+    }
+
+    /// Returns the storage directory of this user's project that has this usual port.
+    pub fn storage_with_port(port: u16) -> Option<PathBuf> {
+        let storage = Storage::all().find(|storage| address::saved_port(storage) == Some(port))?;
+        Some(storage.path().to_owned())
     }
 
     /// Returns the project with exactly this root.
@@ -99,12 +126,15 @@ impl Project {
     pub fn open(&self, watcher: &Command) -> Result<Session, Error> {
         self.storage.create()?;
         let _change = Lock::exclusive(&self.storage.change_lock())?;
+        if self.storage.read(ROOT_FILE)?.is_none() {
+            self.storage.write(ROOT_FILE, &self.root.to_string_lossy())?;
+        }
         let address = Address::load_or_create(&self.storage)?;
         let data = Data::open_or_create(&self.storage, &address.password)?;
         let lock = Lock::shared(&self.storage.sessions_lock())?;
         detach::spawn(Command::new(detach::SHELL), watcher, &lock, None)?;
         let port = daemon::ensure_running(&self.storage, &data, address.port)?;
-        Ok(Session { storage: self.storage.clone(), lock, address, port, bin_dir: data.binaries.folder })
+        Ok(Session { storage: self.storage.clone(), lock, address, port, binaries: data.binaries })
     }
 
     /// Deletes all data. The address and the password stay.
@@ -126,6 +156,12 @@ impl Project {
         daemon::stop(&self.storage)?;
         data::delete(&self.storage)
     }
+}
+
+/// Returns a directory and its parents, and stops below the home directory.
+fn ancestors(directory: &Path) -> impl Iterator<Item = &Path> {
+    let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
+    directory.ancestors().take_while(move |each| Some(*each) != home.as_deref())
 }
 
 fn canonical(directory: &Path) -> Result<PathBuf, Error> {

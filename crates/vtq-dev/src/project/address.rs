@@ -25,7 +25,7 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn load_or_create(storage: &Storage) -> Result<Self, Error> {
-        let port = saved(storage, PORT_FILE, || Ok(unused_port(storage)?.to_string()))?;
+        let port = saved(storage, PORT_FILE, || Ok(unused_port()?.to_string()))?;
         let port: NonZeroU16 = port.parse().map_err(|_| {
             let file = storage.path().join(PORT_FILE);
             Error::new(format!(
@@ -50,10 +50,13 @@ fn saved(storage: &Storage, name: &str, create: impl Fn() -> Result<String, Erro
     Ok(value)
 }
 
+pub(super) fn saved_port(storage: &Storage) -> Option<u16> {
+    storage.read(PORT_FILE).ok()??.parse().ok()
+}
+
 /// Returns the first of two free ports that belong to no project, whether it is running or not.
-pub(super) fn unused_port(storage: &Storage) -> Result<u16, Error> {
-    let reserved: HashSet<u16> =
-        storage.siblings().filter_map(|project| project.read(PORT_FILE).ok()??.parse().ok()).collect();
+pub(super) fn unused_port() -> Result<u16, Error> {
+    let reserved: HashSet<u16> = Storage::all().filter_map(|project| saved_port(&project)).collect();
     let mut ports: Vec<u16> = PORTS.step_by(2).filter(|port| !reserved.contains(port)).collect();
     // A random order separates the projects of different users.
     let random = RandomState::new();

@@ -22,7 +22,7 @@ pub(super) fn ensure_running(storage: &Storage, data: &Data, usual_port: u16) ->
     if let Some(port) = wait_until_ready(storage)? {
         return Ok(port);
     }
-    let port = if address::is_free(usual_port) { usual_port } else { address::unused_port(storage)? };
+    let port = if address::is_free(usual_port) { usual_port } else { address::unused_port()? };
     start(storage, data, port)?;
     wait_until_ready(storage)?.ok_or_else(|| failure(storage, "did not start"))
 }

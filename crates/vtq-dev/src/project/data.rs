@@ -45,12 +45,17 @@ impl Data {
         let version = version.trim();
         let fits = |binaries: &Binaries| binaries.major.to_string() == version;
         let preferred = last_used.and_then(|folder| Binaries::at(folder, &account).ok()).filter(fits);
-        let binaries = programs(&account, preferred)?;
+        let preferred = preferred
+            .or_else(|| Binaries::installed(&account).chain(fetch::cached_copies(&account)).find(fits));
+        let binaries = programs(&account, preferred.clone())?;
         if !fits(&binaries) {
+            let remedy = match preferred {
+                Some(found) => format!("unset VTQ_PG_BIN, or set it to {}", found.folder.display()),
+                None => format!("install PostgreSQL {version} and set VTQ_PG_BIN to its bin directory"),
+            };
             return Err(Error::new(format!(
                 "the development database in {} needs PostgreSQL {version}, but {} has PostgreSQL {}. Nothing was \
-                 changed. To keep the data, install PostgreSQL {version} and set VTQ_PG_BIN to its bin directory. To \
-                 delete the data and start again, run `vtq dev --reset`",
+                 changed. To keep the data, {remedy}. To delete the data and start again, run `vtq dev --reset`",
                 storage.path().display(),
                 binaries.folder.display(),
                 binaries.major

@@ -8,9 +8,10 @@ use nix::errno::Errno;
 use nix::sys::signal::kill;
 
 use super::address::Address;
-use super::daemon;
 use super::lock::{self, Lock};
 use super::storage::Storage;
+use super::{clients, daemon};
+use crate::locate::Binaries;
 use crate::{Error, cluster, server};
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
@@ -22,7 +23,7 @@ pub struct Session {
     pub(super) lock: Lock,
     pub(super) address: Address,
     pub(super) port: u16,
-    pub(super) bin_dir: PathBuf,
+    pub(super) binaries: Binaries,
 }
 
 impl Session {
@@ -64,7 +65,18 @@ impl Session {
 
     /// The directory with `psql` and the server's other programs.
     pub fn bin_dir(&self) -> &Path {
-        &self.bin_dir
+        &self.binaries.folder
+    }
+
+    /// Returns a directory for the front of `PATH`, if the `pg_dump` there is too old for the server. It has only
+    /// `psql` and the programs for dumps.
+    ///
+    /// # Errors
+    /// If the directory cannot be written.
+    pub fn newer_clients(&self) -> Result<Option<PathBuf>, Error> {
+        clients::are_outdated(&self.binaries)
+            .then(|| clients::provide(&self.storage, &self.binaries))
+            .transpose()
     }
 
     /// The server's log file.

@@ -17,6 +17,9 @@ use crate::account::Account;
 /// Root's data is here, because the server's unprivileged user usually cannot enter root's home directory.
 const SYSTEM_DATA: &str = "/var/lib";
 
+/// The directory of all projects, within the data directory.
+const PROJECTS: &str = "vtq/dev";
+
 /// The server's user can pass through a directory with this mode. Everything inside has its own restrictions.
 const PASSABLE: u32 = 0o711;
 
@@ -30,7 +33,7 @@ impl Storage {
         let name: String = name.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
         let digest = Sha256::digest(root.as_os_str().as_bytes());
         let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-        Ok(Self(data_home()?.join("vtq/dev").join(format!("{name}_{digest}"))))
+        Ok(Self(data_home()?.join(PROJECTS).join(format!("{name}_{digest}"))))
     }
 
     pub(super) fn at(path: &Path) -> Self {
@@ -42,9 +45,9 @@ impl Storage {
     }
 
     /// Returns the directories of all of this user's projects.
-    pub(super) fn siblings(&self) -> impl Iterator<Item = Self> {
-        let entries = fs::read_dir(self.0.join("..")).into_iter().flatten().flatten();
-        entries.map(|entry| Self(entry.path()))
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        let entries = data_home().ok().and_then(|home| fs::read_dir(home.join(PROJECTS)).ok());
+        entries.into_iter().flatten().flatten().map(|entry| Self(entry.path()))
     }
 
     pub(super) fn path(&self) -> &Path {
