@@ -41,7 +41,8 @@ pub(crate) enum BatchCommand {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  vtq batch send thumbnails --file photos.ndjson --on-success mails '{\"album\": 7}'")]
+  vtq batch send thumbnails --file photos.ndjson \\
+    --on-success mails '{\"album\": 7}'")]
 pub(crate) struct SendArgs {
     /// The queue of the members
     #[arg(value_name = "QUEUE")]

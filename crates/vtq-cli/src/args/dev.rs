@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// Run a development database for this project, or a command that uses it
+/// Run this project's development database, or a command that uses it
 ///
 /// Starts the project's own PostgreSQL server with vtq installed, and serves the web UI until Ctrl-C. The data and the
 /// address stay the same between runs. If PostgreSQL is not installed, a private copy is downloaded with apt or conda.
@@ -17,7 +17,7 @@ Examples:
   vtq dev -- psql
   vtq dev -- python example.py")]
 pub(crate) struct DevArgs {
-    /// The project's directory [default: the nearest one with .git or a package manifest, or else the current one]
+    /// The project's directory [default: the nearest one in this repository with a database, or else with .git or a package manifest]
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) project: Option<PathBuf>,
     /// Delete all of the project's development data first

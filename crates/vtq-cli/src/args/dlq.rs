@@ -50,7 +50,8 @@ pub(crate) struct NoticeArgs {
 #[command(after_help = "\
 Examples:
   vtq dlq export orders --file orders.ndjson && vtq dlq purge orders --all
-  vtq dlq export orders --cause 3fa9c21b | vtq dlq import orders - --database-url postgres://test/shop")]
+  vtq dlq export orders --cause 3fa9c21b |
+    vtq dlq import orders - --database-url postgres://test/shop")]
 pub(crate) struct ExportArgs {
     /// Name of the queue
     #[arg(value_name = "QUEUE")]
@@ -255,7 +256,7 @@ pub(crate) struct RetryAllArgs {
 #[derive(Debug, clap::Args)]
 #[command(override_usage = "\
 vtq dlq purge [OPTIONS] <QUEUE/ID>...
-       vtq dlq purge [OPTIONS] <QUEUE> [--older-than <DURATION>] [--cause <CAUSE>] [--reason <REASON>] ...
+       vtq dlq purge [OPTIONS] <QUEUE> [--older-than <DURATION>] ...
        vtq dlq purge [OPTIONS] <QUEUE> --all
        vtq dlq purge [OPTIONS] --all-queues")]
 pub(crate) struct PurgeArgs {

@@ -30,21 +30,25 @@ pub(super) fn arrange(command: Command) -> Command {
     for name in COMMON {
         let about = command.find_subcommand(name).and_then(Command::get_about);
         let about = about.map(ToString::to_string).unwrap_or_default();
-        let _ = writeln!(text, "  {name:<11} {}", about.trim_end_matches('.'));
+        let _ = writeln!(text, "  {name:<10} {}", about.trim_end_matches('.'));
     }
     text.push_str("\nOther commands:\n");
     for (topic, names) in OTHERS {
-        let _ = writeln!(text, "  {topic:<11} {}", names.join(", "));
+        let _ = writeln!(text, "  {topic:<10} {}", names.join(", "));
     }
     text.push_str("\nExit codes:\n");
     for (code, meaning) in CODES {
         let _ = writeln!(text, "  {code:<4}{meaning}");
     }
+    // The global options would push `vtq start -h` beyond one screen. A subcommand's own copy of one takes precedence.
+    let globals: Vec<_> = command.get_arguments().map(|arg| arg.clone().hide_short_help(true)).collect();
     command
+        .mut_subcommand("start", |start| start.args(globals))
         .long_about(None)
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .help_template(format!("{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{text}\n{FOOTER}\n"))
+        .after_help(format!("{text}\n{FOOTER}"))
+        .help_template("{about-with-newline}\n{usage-heading} {usage}{after-help}")
 }
 
 #[cfg(test)]
@@ -72,5 +76,21 @@ mod tests {
         let help = crate::args::command().render_long_help().to_string();
 
         assert!(help.lines().count() <= 36, "{help}");
+    }
+
+    #[test]
+    fn every_help_fits_80_columns_and_keeps_its_examples_whole() {
+        let mut root = crate::args::command();
+        root.build();
+        let (mut commands, mut too_long) = (vec![root], Vec::new());
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            let mut command = command.term_width(80);
+            let examples = command.get_after_help().cloned().unwrap_or_default();
+            let text = format!("{}{}{examples}", command.render_help(), command.render_long_help());
+            too_long.extend(text.lines().filter(|line| line.chars().count() > 80).map(str::to_owned));
+        }
+
+        assert!(too_long.is_empty(), "{too_long:#?}");
     }
 }

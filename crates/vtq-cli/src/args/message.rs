@@ -24,7 +24,8 @@ fn qty() -> impl clap::builder::TypedValueParser<Value = u16> {
 #[command(after_help = "\
 Example:
   vtq read orders | while IFS=$(printf '\\t') read -r lease message; do
-    if handle \"$message\"; then vtq ack orders \"$lease\"; else vtq fail orders \"$lease\"; fi
+    if handle \"$message\"; then vtq ack orders \"$lease\"
+    else vtq fail orders \"$lease\"; fi
   done")]
 pub(crate) struct ReadArgs {
     /// Name of the queue
@@ -208,7 +209,7 @@ pub(crate) struct CancelArgs {
 #[derive(Debug, clap::Args)]
 #[command(override_usage = "\
 vtq move [OPTIONS] <QUEUE/ID>... --to <QUEUE>
-       vtq move [OPTIONS] <QUEUE> --to <QUEUE> [--state <STATE>] [--message <JSON>] ...
+       vtq move [OPTIONS] <QUEUE> --to <QUEUE> [--state <STATE>] ...
        vtq move [OPTIONS] <QUEUE> --to <QUEUE> --all")]
 pub(crate) struct MoveArgs {
     #[command(flatten)]

@@ -61,7 +61,8 @@ pub(crate) struct StopArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  vtq dlq retry-all orders --cause 3fa9c21b --trial 5 && vtq dlq continue orders --rate 50/s --max-failures 5")]
+  vtq dlq retry-all orders --cause 3fa9c21b --trial 5 &&
+    vtq dlq continue orders --rate 50/s --max-failures 5")]
 pub(crate) struct ContinueArgs {
     /// Name of the queue
     #[arg(value_name = "QUEUE")]

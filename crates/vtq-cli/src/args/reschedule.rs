@@ -14,6 +14,9 @@ use super::duration::{duration, timestamp};
 Examples:
   vtq reschedule orders/42 --delay 2h
   vtq reschedule orders/42 --at 2036-01-31T08:00:00Z")]
+#[command(override_usage = "\
+vtq reschedule [OPTIONS] <QUEUE/ID>... --delay <DURATION>
+       vtq reschedule [OPTIONS] <QUEUE/ID>... --at <TIMESTAMP>")]
 pub(crate) struct RescheduleArgs {
     /// The message, as QUEUE/ID or as a queue followed by an ID
     #[arg(value_name = "QUEUE/ID", required = true)]

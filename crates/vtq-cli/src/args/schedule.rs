@@ -53,9 +53,15 @@ pub(crate) enum ScheduleCommand {
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("timing").required(true), after_help = "\
 Examples:
-  vtq schedule add nightly --cron '30 2 * * *' --timezone Europe/Berlin --queue reports --message '{\"kind\": \"daily\"}'
-  vtq schedule add poll --every 90m --queue feeds --message '{}' --unique-key poll
-  vtq schedule add bills --cron '0 8 1 * *' --queue bills --message '{}' --missed all --cap 12")]
+  vtq schedule add nightly --cron '30 2 * * *' --timezone Europe/Berlin \\
+    --queue reports --message '{\"kind\": \"daily\"}'
+  vtq schedule add poll --every 90m --queue feeds --message '{}' \\
+    --unique-key poll
+  vtq schedule add bills --cron '0 8 1 * *' --queue bills --message '{}' \\
+    --missed all --cap 12")]
+#[command(override_usage = "\
+vtq schedule add [OPTIONS] <NAME> --queue <QUEUE> --message <MESSAGE>
+           <--cron <EXPRESSION>|--every <DURATION>>")]
 pub(crate) struct AddArgs {
     /// Name of the schedule, 1 to 100 bytes
     #[arg(value_name = "NAME")]
@@ -68,7 +74,7 @@ pub(crate) struct AddArgs {
     pub(crate) cron: Option<String>,
     /// Interval between runs, from 1s to 365d
     ///
-    /// Runs are due at its multiples since the Unix epoch, so the first one can come at once.
+    /// Runs are due at its multiples since the Unix epoch, so the first one can come at once. A month is 30 days.
     #[arg(long, value_name = "DURATION", value_parser = duration, allow_hyphen_values = true, group = "timing")]
     pub(crate) every: Option<Duration>,
     /// IANA time zone of the expression

@@ -39,7 +39,8 @@ Examples:
   vtq send orders '{\"order\": 7}'
   vtq send orders --delay 5m --header traceparent=\"$TRACEPARENT\" '{\"order\": 7}'
   vtq send orders --file orders.ndjson
-  vtq send mails '{\"user\": 7}' --unique-key digest/7 --on-conflict replace --delay 5m --max-wait 1h
+  vtq send mails '{\"user\": 7}' --unique-key digest/7 --on-conflict replace \\
+    --delay 5m --max-wait 1h
   vtq send thumbnails '{\"image\": \"cat.png\"}' --wait 30s
   tail -F orders.log | vtq send orders")]
 pub(crate) struct SendArgs {

@@ -23,8 +23,10 @@ use super::list::Item;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  vtq serve --allow read,act                               on this machine, with all rights
-  vtq serve 0.0.0.0:7979 --host queues.example.com         for remote access, which requires the token")]
+  # On this machine, with all rights
+  vtq serve --allow read,act
+  # For remote access, which requires the token
+  vtq serve 0.0.0.0:7979 --host queues.example.com")]
 pub(crate) struct ServeArgs {
     /// The address to listen on
     #[arg(value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7979")]
@@ -82,7 +84,8 @@ pub(crate) enum Right {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 In the settings of an assistant:
-  {\"command\": \"vtq\", \"args\": [\"mcp\"], \"env\": {\"DATABASE_URL\": \"postgres://localhost/shop\"}}")]
+  {\"command\": \"vtq\", \"args\": [\"mcp\"],
+   \"env\": {\"DATABASE_URL\": \"postgres://localhost/shop\"}}")]
 pub(crate) struct McpArgs {
     /// Allow access to error messages, which may quote payloads
     #[arg(long, value_name = "PERMISSION", value_enum)]

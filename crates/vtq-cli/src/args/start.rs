@@ -30,6 +30,7 @@ use super::secret::Secret;
 /// outcomes could not be recorded; 130 after a second signal.
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("handler").required(true)))]
+#[command(override_usage = "vtq start [OPTIONS] --queues <QUEUES> <--exec|--pipe|--url> <HANDLER>")]
 pub(crate) struct StartArgs {
     /// Queues to process and their concurrency, such as "critical: 5; default, mailers: 10"
     ///
@@ -65,6 +66,7 @@ pub(crate) struct StartArgs {
     /// receives SIGTERM, and SIGKILL after --grace. When the command exits or vtq is killed, any processes left in the
     /// group are killed. To keep a process running, start it with `setsid` and redirect its output.
     #[arg(long, group = "handler", value_name = "COMMAND", value_parser = command)]
+    #[arg(help_heading = "Handler")]
     pub(crate) exec: Option<String>,
 
     /// Keep this command running and send it messages as JSON lines
@@ -88,6 +90,7 @@ pub(crate) struct StartArgs {
     /// nothing for 5 minutes, vtq releases the message and backs off. With --once, it exits with 2 after six such
     /// failures in a row.
     #[arg(long, group = "handler", value_name = "COMMAND", value_parser = command)]
+    #[arg(help_heading = "Handler")]
     pub(crate) pipe: Option<String>,
 
     /// POST each message to this URL
@@ -101,12 +104,14 @@ pub(crate) struct StartArgs {
     ///
     /// If the URL contains a secret, set VTQ_URL instead, because `ps` shows command lines.
     #[arg(long, group = "handler", env = "VTQ_URL", hide_env_values = true, value_name = "URL")]
+    #[arg(help_heading = "Handler")]
     pub(crate) url: Option<Secret>,
 
     /// Send messages to the parent process, through this inherited Unix socket
     ///
     /// The Python and TypeScript packages use this option. The manual describes it under "Worker protocol".
     #[arg(long, group = "handler", value_name = "FD", value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(help_heading = "Handler", hide_short_help = true)]
     pub(crate) socket_fd: Option<i32>,
 
     /// Run the handlers in processes of this program, and replace a process when a handler is stuck
@@ -114,10 +119,12 @@ pub(crate) struct StartArgs {
     /// This option must be the last, because all later arguments belong to the program. The program speaks the worker
     /// protocol. The worker commands of the Python and TypeScript packages use this option.
     #[arg(long, group = "handler", value_name = "PROGRAM", num_args = 1.., allow_hyphen_values = true)]
+    #[arg(help_heading = "Handler", hide_short_help = true)]
     pub(crate) spawn: Option<Vec<OsString>>,
 
     /// Number of --spawn processes, which share the concurrency and the database connections [default: 1]
     #[arg(long, requires = "spawn", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    #[arg(help_heading = "Handler processes", hide_short_help = true)]
     pub(crate) processes: Option<u16>,
 
     /// Replace a handler process after this many jobs
@@ -125,18 +132,21 @@ pub(crate) struct StartArgs {
     /// For the handler processes of --spawn, 1 is exact. Larger values are approximate, because a process gets further
     /// jobs until its replacement is ready. With --pipe, every value is exact.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(help_heading = "Handler processes", hide_short_help = true)]
     pub(crate) max_jobs: Option<u64>,
 
     /// Replace a handler process whose resident memory exceeds this many mebibytes. Its running jobs finish first
     ///
     /// This applies to --spawn and --pipe. With --pipe, vtq measures the command's whole process group between jobs.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(help_heading = "Handler processes", hide_short_help = true)]
     pub(crate) max_memory_mb: Option<u64>,
 
     /// Restart the worker when a Python, JavaScript or TypeScript file under the current directory changes
     ///
     /// Use this in development. Running jobs get one second to finish, and are then released without using an attempt.
     #[arg(long, requires = "spawn")]
+    #[arg(help_heading = "Handler processes", hide_short_help = true)]
     pub(crate) reload: bool,
 
     /// Stop when the parent process exits. The command of the TypeScript package stays the parent of the worker
@@ -152,10 +162,12 @@ pub(crate) struct StartArgs {
     /// Accepts numbers (404,410), ranges (400-499), classes (4xx) or `none`. List only statuses that indicate a bad
     /// message. During a deployment, a receiver may return 404 or 401 for every message.
     #[arg(long = "final", requires = "url", value_name = "STATUSES")]
+    #[arg(help_heading = "Handler", hide_short_help = true)]
     pub(crate) finals: Option<FinalStatuses>,
 
     /// Delay for a deferred message when the handler specifies none
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30s")]
+    #[arg(help_heading = "Handler", hide_short_help = true)]
     pub(crate) defer: Duration,
 
     /// How to forward the output of commands
@@ -164,9 +176,12 @@ pub(crate) struct StartArgs {
     /// or `raw` also the log lines on standard output. The default is `show`. Use `hide` if commands
     /// print sensitive data, and `raw` if they print colors or data for another program.
     #[arg(long, value_enum, value_name = "MODE")]
+    #[arg(help_heading = "Monitoring", hide_short_help = true)]
     pub(crate) output: Option<Output>,
 
-    /// Exit when no message is ready or running. Messages blocked by a queue limit stay queued
+    /// Exit when no message is ready or running
+    ///
+    /// Messages blocked by a queue limit stay queued.
     #[arg(long)]
     pub(crate) once: bool,
 
@@ -176,32 +191,39 @@ pub(crate) struct StartArgs {
     /// breaker delays a due message by at most 10 minutes, and every failure counts as an attempt. --once implies this
     /// flag.
     #[arg(long)]
+    #[arg(help_heading = "Reading", hide_short_help = true)]
     pub(crate) no_circuit_breaker: bool,
 
     /// Visibility timeout. The lease is extended while the handler runs. Default: the queue's setting
     #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(help_heading = "Leases and shutdown", hide_short_help = true)]
     pub(crate) vt: Option<Duration>,
 
     /// Interval between lease extensions. Default and maximum: one third of the visibility timeout
     #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(help_heading = "Leases and shutdown", hide_short_help = true)]
     pub(crate) heartbeat: Option<Duration>,
 
     /// How long to wait for running handlers at shutdown
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30s")]
+    #[arg(help_heading = "Leases and shutdown", hide_short_help = true)]
     pub(crate) drain_timeout: Duration,
 
     /// How long a cancelled handler may continue. A command gets SIGKILL this long after SIGTERM
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10s")]
+    #[arg(help_heading = "Leases and shutdown", hide_short_help = true)]
     pub(crate) grace: Duration,
 
     /// Direct database URL for LISTEN, which does not work through a transaction pooler
     ///
     /// With shards, specify one URL per shard, separated by spaces.
     #[arg(long, env = "VTQ_LISTEN_URL", hide_env_values = true, value_name = "URL")]
+    #[arg(help_heading = "Reading", hide_short_help = true)]
     pub(crate) listen_url: Option<Secret>,
 
     /// Poll for messages instead of using LISTEN
     #[arg(long, conflicts_with = "listen_url")]
+    #[arg(help_heading = "Reading", hide_short_help = true)]
     pub(crate) no_listen: bool,
 
     /// Maximum poll interval of an idle worker. Default: 40s, or 1s without notifications
@@ -210,13 +232,15 @@ pub(crate) struct StartArgs {
     /// heartbeat, maintenance and the check for new schedules until its next poll. With --no-listen, it also closes
     /// its connections, so that a serverless database can suspend.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(help_heading = "Reading", hide_short_help = true)]
     pub(crate) poll: Option<Duration>,
 
-    /// Serve this worker's /livez and /readyz probes, Prometheus /metrics and the web UI on this address
+    /// Serve /livez, /readyz, Prometheus /metrics and the web UI on this address
     ///
     /// The web UI shows only statistics. On a non-loopback address, it requires the token in VTQ_TOKEN. /metrics needs
     /// no token.
     #[arg(long, env = "VTQ_HTTP", value_name = "ADDRESS:PORT")]
+    #[arg(help_heading = "Monitoring")]
     pub(crate) http: Option<SocketAddr>,
 
     /// Format of the log on standard error. Default: text, or json with --json
@@ -224,6 +248,7 @@ pub(crate) struct StartArgs {
     /// The log contains message IDs and error classes, but no payloads, headers or handler error messages. Use -v to
     /// log every attempt, or -q to log only warnings.
     #[arg(long, value_enum, value_name = "FORMAT")]
+    #[arg(help_heading = "Monitoring")]
     pub(crate) log: Option<Format>,
 }
 
