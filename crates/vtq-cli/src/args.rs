@@ -180,17 +180,17 @@ pub(crate) struct MigrateArgs {
 /// failed and wait for their next attempt. DEAD counts dead letters. EXHAUSTED and EXPIRED appear when messages are about
 /// to be dead-lettered. OLDEST is the age of the oldest ready message, which shows how far behind the workers are.
 ///
-/// STATE is healthy, paused, no worker, breaker open, failing, falling behind or unreadable, with the start of the problem
-/// and its cause. A value that cannot be read is shown as `?`.
+/// STATE is healthy, paused, no worker, breaker open, failing, falling behind or unreadable. --wide adds the start of the
+/// problem and its cause. A value that cannot be read is shown as `?`.
 ///
 /// DONE/MIN counts the messages completed in the last minute. WAIT and RUN are the 95th percentiles of their wait time and
 /// run time. `vtq queue show QUEUE` has statistics for the last hour, day and week. A narrow terminal omits the less
-/// important columns. --json includes all of them.
+/// important columns. --wide includes all of them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   vtq queues --watch
-  vtq queues orders --watch --json | jq -c '.[] | [.queue, .ready, .done_last_minute]'")]
+  vtq queues orders --watch --json | jq -c '.[] | [.queue, .ready, .dead]'")]
 pub(crate) struct QueuesArgs {
     /// The queues [default: all]
     #[arg(value_name = "QUEUE")]

@@ -1,6 +1,8 @@
 //! Prints results to standard output and remarks to standard error, as JSON or text.
 
+mod cell;
 mod clean;
+mod layout;
 mod live_table;
 mod progress;
 mod stdio;
@@ -10,15 +12,18 @@ mod text;
 use std::io::{self, IsTerminal};
 
 use serde::Serialize;
+use vtq::Vtq;
 
+pub(crate) use self::cell::{Cell, Tone};
 pub(crate) use self::clean::{clean, clean_lines, escape};
+use self::layout::Layout;
 pub(crate) use self::live_table::LiveTable;
 pub(crate) use self::progress::Progress;
 use self::stdio::print_raw;
 pub(crate) use self::stdio::{BrokenPipe, ask, print, print_error, stdout_closed};
-pub(crate) use self::table::{Cell, Table, Tone};
+pub(crate) use self::table::Table;
 pub(crate) use self::text::{
-    brief, error_line, letters, messages, millis, timestamp, truncate, unquoted, until, wait_reason,
+    age, brief, error_line, letters, messages, millis, timestamp, truncate, unquoted, until, wait_reason,
 };
 use crate::args::{Color, Global};
 use crate::environment::is_set;
@@ -29,6 +34,7 @@ pub(crate) struct Output {
     is_json: bool,
     is_quiet: bool,
     is_coloured: bool,
+    layout: Layout,
 }
 
 impl Output {
@@ -37,8 +43,27 @@ impl Output {
         Self {
             is_json: global.json,
             is_quiet: global.quiet,
+            layout: if global.wide { Layout::Wide } else { Layout::of_stdout() },
             is_coloured: is_coloured(global.color, io::stdout().is_terminal()),
         }
+    }
+
+    /// Makes tables on a terminal show ages by the database's clock. If that cannot be read, they keep their timestamps.
+    pub(crate) async fn with_ages(mut self, vtq: &Vtq) -> Self {
+        if let (Layout::Fitted { now, .. }, false) = (&mut self.layout, self.is_json) {
+            *now = vtq.now().await.ok();
+        }
+        self
+    }
+
+    /// Tells whether text is fitted to a terminal.
+    pub(crate) fn is_fitted(self) -> bool {
+        matches!(self.layout, Layout::Fitted { .. })
+    }
+
+    /// Tells whether text must keep the format that scripts depend on.
+    pub(crate) fn is_piped(self) -> bool {
+        self.layout == Layout::Piped
     }
 
     /// Tells whether JSON was asked for.
@@ -60,6 +85,14 @@ impl Output {
         print(&format!("{text}\n"))
     }
 
+    /// Prints sentences, which are wrapped on a terminal.
+    pub(crate) fn paragraph(self, text: &str) -> anyhow::Result<()> {
+        match self.layout {
+            Layout::Fitted { width, .. } => self.line(&textwrap::fill(text, width)),
+            Layout::Piped | Layout::Wide => self.line(text),
+        }
+    }
+
     /// Prints a line of data for another program. It is escaped only on a terminal.
     pub(crate) fn data(self, text: &str) -> anyhow::Result<()> {
         match io::stdout().is_terminal() {
@@ -70,7 +103,7 @@ impl Output {
 
     /// Prints a table. Its cells are already escaped, and its colour codes must not be.
     pub(crate) fn table(self, table: Table) -> anyhow::Result<()> {
-        print_raw(&format!("{}\n", table.render(self.is_coloured)))
+        print_raw(&format!("{}\n", table.render(self.layout, self.is_coloured)))
     }
 
     /// Prints a list as JSON or as a table. An empty table is not printed.
@@ -94,7 +127,7 @@ impl Output {
 
     /// Starts a table that is redrawn in place.
     pub(crate) fn live_table(self) -> LiveTable {
-        LiveTable::start(io::stdout().is_terminal() && !self.is_json, self.is_coloured)
+        LiveTable::start(io::stdout().is_terminal() && !self.is_json, self.layout, self.is_coloured)
     }
 
     /// Prints a result as a line or as JSON. `--quiet` does not suppress it.

@@ -12,6 +12,7 @@ pub(crate) mod metrics;
 pub(crate) mod pause;
 pub(crate) mod payload;
 pub(crate) mod per_queue;
+pub(crate) mod problems;
 pub(crate) mod result;
 pub(crate) mod reveal;
 pub(crate) mod severity;

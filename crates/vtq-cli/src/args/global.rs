@@ -46,6 +46,11 @@ pub(crate) struct Global {
     /// payloads.
     #[arg(long, global = true)]
     pub(crate) json: bool,
+    /// Show every column, exact times and the full text
+    ///
+    /// By default, a table on a terminal omits what does not fit, and equal findings are grouped.
+    #[arg(long, global = true)]
+    pub(crate) wide: bool,
     /// Print only results, without notices or progress
     #[arg(long, short, global = true)]
     pub(crate) quiet: bool,

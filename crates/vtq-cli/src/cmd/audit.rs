@@ -5,7 +5,7 @@ use vtq::admin::{AuditEntry, AuditFilter};
 use crate::args::Global;
 use crate::args::token::AuditArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, timestamp};
+use crate::output::{Cell, Output, Table};
 
 pub(super) async fn run(global: &Global, output: Output, args: AuditArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -18,7 +18,7 @@ pub(super) async fn run(global: &Global, output: Output, args: AuditArgs) -> any
         filter.since = Some(vtq.now().await? - age);
     }
     let entries = vtq.audit_log(&filter, args.limit, args.before).await?;
-    output.list(&entries, || table(&entries))?;
+    output.with_ages(&vtq).await.list(&entries, || table(&entries))?;
     if entries.is_empty() {
         output.remark("no audit entry matches");
         return Ok(Exit::Nothing);
@@ -27,7 +27,8 @@ pub(super) async fn run(global: &Global, output: Output, args: AuditArgs) -> any
 }
 
 fn table(entries: &[AuditEntry]) -> Table {
-    let mut table = Table::new(["entry", "time", "actor", "type", "action", "queue", "messages", "details"]);
+    let mut table = Table::new(["entry", "time", "actor", "type", "action", "queue", "messages", "details"])
+        .spare(&["actor", "queue", "messages", "details", "type"]);
     for entry in entries {
         let messages = match entry.msg_ids.as_slice() {
             [] => None,
@@ -37,13 +38,13 @@ fn table(entries: &[AuditEntry]) -> Table {
         let has_details = entry.details.as_object().is_some_and(|details| !details.is_empty());
         table.row([
             Cell::number(entry.id),
-            Cell::text(timestamp(entry.recorded_at)),
+            Cell::time(entry.recorded_at),
             Cell::text(&entry.actor),
             Cell::text(&entry.actor_type),
             Cell::text(&entry.action),
             Cell::optional(entry.queue.as_deref()),
             Cell::optional(messages),
-            Cell::optional(has_details.then_some(&entry.details)),
+            Cell::optional(has_details.then_some(&entry.details)).prose(),
         ]);
     }
     table

@@ -63,7 +63,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &BackoffArgs) -> 
     } else {
         output.table(table(&failures))?;
         if let Some(most) = failures.iter().max_by_key(|failure| failure.peak_1s) {
-            output.line(&format!(
+            output.paragraph(&format!(
                 "\nIf {messages} messages fail together, retries peak at {} per second, after failure {}.",
                 most.peak_1s, most.failure
             ))?;
@@ -102,7 +102,14 @@ fn table(failures: &[SimulatedFailure]) -> Table {
         "p99",
         "peak 1 s",
         "peak 100 ms",
-    ]);
+    ])
+    .label("p1", "wait p1")
+    .label("p50", "wait p50")
+    .label("p99", "wait p99")
+    .label("max", "wait max")
+    .label("p50", "since p50")
+    .label("p99", "since p99")
+    .spare(&["since p50", "peak 1 s", "since p99", "since p1", "wait p99", "wait p1", "peak 100 ms"]);
     for failure in failures {
         let mut row = vec![Cell::number(failure.failure)];
         row.extend(

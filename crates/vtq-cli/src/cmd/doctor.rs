@@ -8,6 +8,7 @@ use crate::args::Global;
 use crate::args::doctor::DoctorArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table};
+use crate::support::problems::{self, Problem};
 use crate::support::severity::severity_cell;
 
 pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> anyhow::Result<Exit> {
@@ -17,6 +18,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> a
         output.json(&found)?;
     } else if found.is_empty() {
         output.done(&format!("{}: no problems found", vtq.redacted()), &())?;
+    } else if output.is_fitted() {
+        problems::print(output, &found.iter().map(problem).collect::<Vec<_>>())?;
     } else {
         output.table(table(&found))?;
     }
@@ -27,15 +30,26 @@ pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> a
 /// Shows each problem with its remedy on a separate line, so that the remedy can be copied.
 fn table(found: &[Diagnosis]) -> Table {
     let mut table = Table::new([]);
-    for diagnosis in found {
-        let last_error = diagnosis.error_message.as_ref().map(|error| format!(". Last error: {error}"));
-        let more = last_error.or_else(|| diagnosis.key.as_ref().map(|key| format!(". Key: {key}")));
-        let sentence = format!("{}: {}{}", diagnosis.object, diagnosis.says, more.unwrap_or_default());
-        table.row([severity_cell(diagnosis.severity), Cell::text(sentence)]);
-        if let Some(remedy) = &diagnosis.remedy {
-            let remedy = command::of(remedy).unwrap_or_else(|| remedy.clone());
-            table.row([Cell::text(""), Cell::whole(command::on_shard(remedy, diagnosis.shard))]);
+    for Problem { label, object, sentence, remedy, .. } in found.iter().map(problem) {
+        table.row([label, Cell::text(format!("{object}: {sentence}"))]);
+        if let Some(remedy) = remedy {
+            table.row([Cell::text(""), Cell::whole(remedy)]);
         }
     }
     table
+}
+
+fn problem(diagnosis: &Diagnosis) -> Problem {
+    let last_error = diagnosis.error_message.as_ref().map(|error| format!(". Last error: {error}"));
+    let more =
+        last_error.or_else(|| diagnosis.key.as_ref().map(|key| format!(". Key: {key}"))).unwrap_or_default();
+    let remedy =
+        diagnosis.remedy.as_ref().map(|remedy| command::of(remedy).unwrap_or_else(|| remedy.clone()));
+    Problem {
+        label: severity_cell(diagnosis.severity),
+        kind: format!("{} {} {:?}{more}", diagnosis.severity, diagnosis.code, diagnosis.shard),
+        object: diagnosis.object.clone(),
+        sentence: format!("{}{more}", diagnosis.says),
+        remedy: remedy.map(|remedy| command::on_shard(remedy, diagnosis.shard)),
+    }
 }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use crate::args::Global;
 use crate::args::message::ExplainArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, clean};
+use crate::output::{Cell, Output, Table, clean, error_line};
 use crate::support::{attempts, locate, steps};
 
 /// The top-level fields, in display order.
@@ -51,7 +51,13 @@ pub(super) async fn run(global: &Global, output: Output, args: &ExplainArgs) -> 
     } else if is_gone && !facts.contains_key("operation") {
         output.remark(&format!("{name}/{id}: {}", facts.get("why").map(shown).unwrap_or_default()));
     } else {
-        output.table(table(&format!("{name}/{id}"), &facts))?;
+        let mut table = table(&format!("{name}/{id}"), &facts);
+        // A terminal cuts the errors in the list of attempts.
+        let error = attempts.iter().rev().find_map(|one| error_line(&[&one.error_class, &one.error_message]));
+        if let Some(error) = error.filter(|_| output.is_fitted() && !facts.contains_key("dead_letter")) {
+            table.row([Cell::text("last_error"), Cell::text(error)]);
+        }
+        output.table(table)?;
         steps::print(output, queue.with_unsaved_failures(id, facts.get("steps")).await.as_ref())?;
         if !attempts.is_empty() {
             output.line("")?;

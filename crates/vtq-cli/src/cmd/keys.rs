@@ -5,15 +5,16 @@ use vtq::admin::KeyInUse;
 use crate::args::Global;
 use crate::args::message::KeysArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, timestamp};
+use crate::output::{Cell, Output, Table};
 
 /// The database stops counting the waiting messages of a key at this number.
 const MAX_COUNTED: u64 = 10_000;
 
 pub(super) async fn run(global: &Global, output: Output, args: &KeysArgs) -> anyhow::Result<Exit> {
-    let queue = global.connect().await?.queue(&args.queue)?;
+    let vtq = global.connect().await?;
+    let queue = vtq.queue(&args.queue)?;
     let keys = queue.keys(args.key.as_deref(), args.limit).await?;
-    output.list(&keys, || table(args.queue.as_str(), &keys))?;
+    output.with_ages(&vtq).await.list(&keys, || table(args.queue.as_str(), &keys))?;
     if !keys.is_empty() {
         return Ok(Exit::Done);
     }
@@ -25,7 +26,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &KeysArgs) -> any
 }
 
 fn table(queue: &str, keys: &[KeyInUse]) -> Table {
-    let mut table = Table::new(["kind", "key", "held by", "state", "since", "waiting"]);
+    let mut table = Table::new(["kind", "key", "held by", "state", "since", "waiting"])
+        .spare(&["waiting", "held by", "state", "since"]);
     for key in keys {
         let others = if key.holders > 1 { format!(" and {} more", key.holders - 1) } else { String::new() };
         let holder = key.id.map(|id| format!("{queue}/{id}{others}"));
@@ -39,7 +41,7 @@ fn table(queue: &str, keys: &[KeyInUse]) -> Table {
             Cell::text(&key.key),
             Cell::optional(holder.as_deref()),
             Cell::optional(key.state.as_deref()),
-            Cell::optional(key.since.map(timestamp)),
+            Cell::time(key.since),
             Cell::number(waiting),
         ]);
     }

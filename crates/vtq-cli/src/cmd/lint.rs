@@ -9,6 +9,7 @@ use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, brief, millis};
 use crate::support::differences;
 use crate::support::per_queue::{NO_QUEUES, queues};
+use crate::support::problems::{self, Problem};
 use crate::support::severity::severity_cell;
 
 /// A queue, in JSON.
@@ -44,7 +45,10 @@ pub(super) async fn run(global: &Global, output: Output, args: &LintArgs) -> any
         output.table(summary(&linted))?;
         if linted.iter().any(|queue| !queue.findings.is_empty()) {
             output.line("")?;
-            output.table(table(&linted))?;
+            match output.is_fitted() {
+                true => problems::print(output, &linted.iter().flat_map(problems_of).collect::<Vec<_>>())?,
+                false => output.table(table(&linted))?,
+            }
         }
     }
     differences::report(output, &vtq, &linted.iter().map(|one| one.queue.as_str()).collect::<Vec<_>>()).await;
@@ -58,7 +62,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &LintArgs) -> any
 
 /// Shows each queue's number of findings, and how long a message that always fails takes to become a dead letter.
 fn summary(linted: &[Linted]) -> Table {
-    let mut table = Table::new(["queue", "findings", "time to dead letter", "worst case"]);
+    let mut table = Table::new(["queue", "findings", "time to dead letter", "worst case"])
+        .spare(&["time to dead letter", "worst case"]);
     for queue in linted {
         table.row([
             Cell::text(&queue.queue),
@@ -83,6 +88,16 @@ fn table(linted: &[Linted]) -> Table {
         }
     }
     table
+}
+
+fn problems_of(queue: &Linted) -> impl Iterator<Item = Problem> {
+    queue.findings.iter().map(|finding| Problem {
+        label: severity_cell(finding.severity),
+        kind: finding.says.clone(),
+        object: format!("queue {}", queue.queue),
+        sentence: finding.says.clone(),
+        remedy: None,
+    })
 }
 
 fn document(queue: &Linted) -> Document<'_> {

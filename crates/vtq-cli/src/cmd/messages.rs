@@ -12,7 +12,7 @@ use crate::args::Global;
 use crate::args::messages::MessagesArgs;
 use crate::args::reveal::RevealArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, error_line, messages, timestamp, truncate, wait_reason};
+use crate::output::{Cell, Output, Table, error_line, messages, wait_reason};
 use crate::support::per_queue::WithQueue;
 use crate::support::reveal::{self, Shown};
 
@@ -29,7 +29,7 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
     }
     if args.waiting {
         anyhow::ensure!(!args.select.is_given(), "--waiting takes no filter; to filter, use --wait-reason");
-        return waiting::run(output, &queue).await;
+        return waiting::run(output.with_ages(&vtq).await, &queue).await;
     }
     if args.common {
         let shown = Shown { command: "messages --common", queue: Some(&args.queue), ids: &[] };
@@ -47,9 +47,12 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
     let ids: Vec<_> = found.iter().map(|message| message.id).collect();
     let shown = Shown { command: "messages", queue: Some(&args.queue), ids: &ids };
     reveal::record(&vtq, output, args.secrets, shown).await;
-    output.list(found.iter().map(|item| WithQueue { queue: args.queue.as_str(), item }), || {
-        table(&args.queue, &found, has_payload, args.secrets)
-    })?;
+    output
+        .with_ages(&vtq)
+        .await
+        .list(found.iter().map(|item| WithQueue { queue: args.queue.as_str(), item }), || {
+            table(&args.queue, &found, has_payload, args.secrets)
+        })?;
     let Some(last) = found.last() else {
         output.remark(match args.select.state.is_empty() {
             true => "no queued messages match; use --state done to search the archive",
@@ -78,19 +81,20 @@ fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool, secrets: 
     heads.push("last error");
     heads.extend(has_payload.then_some("headers and payload"));
     heads.extend(has_reasons.then_some("wait reason"));
-    let mut table = Table::new(heads);
+    let mut table =
+        Table::new(heads).spare(&["kind", "last error", "wait reason", "due", "sent", "attempts", "key"]);
     for message in found {
         let error = error_line(&[&message.error_class, &message.error_message]);
         let mut cells = vec![Cell::text(format!("{queue}/{}", message.id))];
         cells.extend(has_kinds.then(|| Cell::optional(message.kind.as_deref())));
         cells.extend([
             Cell::text(&message.state),
-            Cell::text(timestamp(message.enqueued_at)),
-            Cell::optional(message.archived_at.or(message.visible_at).map(timestamp)),
+            Cell::time(message.enqueued_at),
+            Cell::time(message.archived_at.or(message.visible_at)),
             Cell::number(message.attempts),
         ]);
         cells.extend(has_keys.then(|| Cell::optional(keys(message))));
-        cells.push(Cell::optional(error.as_deref().map(truncate)));
+        cells.push(Cell::excerpt(error.as_deref()));
         let payload =
             [&message.headers, &message.body].into_iter().flatten().map(|json| secrets.apply(json.get()));
         cells.extend(has_payload.then(|| Cell::whole(payload.collect::<Vec<_>>().join(" "))));

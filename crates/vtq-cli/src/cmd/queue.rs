@@ -16,7 +16,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{Cell, Output, Table, Tone, ask, timestamp};
 use crate::support::bulk::is_undo_unavailable;
 use crate::support::differences;
-use crate::support::metrics::{live_count, state_cell};
+use crate::support::metrics::{health_cell, live_count, state_cell};
 use crate::support::per_queue::NO_QUEUES;
 
 pub(super) async fn run(
@@ -158,7 +158,8 @@ async fn held(queue: &Queue) -> anyhow::Result<Option<String>> {
 async fn list(global: &Global, output: Output) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
     let mut documents = Vec::new();
-    let mut table = Table::new(["queue", "max attempts", "vt", "timeout", "on ack", "priorities", "state"]);
+    let mut table = Table::new(["queue", "max attempts", "vt", "timeout", "on ack", "priorities", "state"])
+        .spare(&["max attempts", "vt", "timeout", "on ack", "priorities"]);
     let all = vtq.metrics_all(Exact::No).await?;
     let health = vtq.health_all().await?;
     let names: Vec<_> = all.iter().map(|metrics| metrics.queue.as_str()).collect();
@@ -226,6 +227,12 @@ async fn show(global: &Global, output: Output, args: ShowArgs) -> anyhow::Result
     }
     let mut table = Table::new([]);
     table.row([Cell::text("queue"), Cell::text(&name), Cell::text("")]);
+    // The options can be shown without the state, so an error is ignored.
+    if !output.is_piped()
+        && let Ok(health) = queue.health().await
+    {
+        table.row([Cell::text("state"), health_cell(&health, None), Cell::text("")]);
+    }
     table = with_sources(table, &options, &sources);
     if found.iter().any(|one| one.kind != DifferenceKind::Unavailable) {
         table.row([Cell::text("shards"), Cell::text("differ").tone(Tone::Bad), Cell::text("see vtq doctor")]);

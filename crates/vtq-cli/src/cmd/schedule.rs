@@ -3,18 +3,23 @@
 mod list;
 mod runs;
 
+use std::time::Duration;
+
 use anyhow::bail;
 use serde_json::{Map, json};
-use vtq::schedule::{Missed, Schedule, ScheduleInfo, every};
+use vtq::schedule::{Missed, Schedule, ScheduleInfo, every, readable};
 use vtq::{Created, Vtq};
 
 use crate::args::Global;
+use crate::args::duration::duration;
 use crate::args::header::headers;
 use crate::args::schedule::{AddArgs, MissedArg, NameArgs, PauseArgs, ScheduleCommand};
 use crate::exit::Exit;
 use crate::output::{Output, brief, timestamp};
 use crate::support::pause::{describe_pause, pause_end};
 use crate::support::payload;
+
+const MONTH: Duration = Duration::from_secs(30 * 86_400);
 
 pub(super) async fn run(global: &Global, output: Output, command: ScheduleCommand) -> anyhow::Result<Exit> {
     match command {
@@ -45,7 +50,10 @@ async fn add(global: &Global, output: Output, args: AddArgs) -> anyhow::Result<E
     let mut was = Map::new();
     // Omitted flags reset to their defaults, so report each change.
     for (fact, before, now) in before.iter().zip(&info).flat_map(|(before, now)| changes(before, now)) {
-        text.push_str(&format!("; {fact} changed from {before} to {now}"));
+        let shown = |value: &str| {
+            if fact == "cron" && !output.is_piped() { readable(value) } else { value.to_owned() }
+        };
+        text.push_str(&format!("; {fact} changed from {} to {}", shown(&before), shown(&now)));
         was.insert(fact.into(), before.into());
     }
     let sent = before
@@ -57,6 +65,12 @@ async fn add(global: &Global, output: Output, args: AddArgs) -> anyhow::Result<E
         text.push_str(&format!("; due runs sent: {sent}"));
     }
     output.done(&text, &json!({"schedule": name, "created": is_new, "next_at": next_at, "was": was}))?;
+    let interval = info.and_then(|info| duration(info.cron.strip_prefix("@every")?).ok());
+    if interval.is_some_and(|interval| interval >= MONTH) {
+        output.advise(
+            "an interval counts a month as 30 days. For calendar months, use --cron, as in --cron @monthly",
+        );
+    }
     Ok(Exit::Done)
 }
 

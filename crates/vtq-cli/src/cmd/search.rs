@@ -5,7 +5,7 @@ use vtq::admin::SearchMatch;
 use crate::args::Global;
 use crate::args::search::SearchArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, clean, timestamp, wait_reason};
+use crate::output::{Cell, Output, Table, clean, wait_reason};
 
 pub(super) async fn run(global: &Global, output: Output, args: &SearchArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect_for_slow_statements().await?;
@@ -13,7 +13,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &SearchArgs) -> a
     if output.is_json() {
         output.json(&found)?;
     } else if !found.matches.is_empty() {
-        output.table(table(&found.matches))?;
+        output.with_ages(&vtq).await.table(table(&found.matches))?;
     }
     for part in &found.unsearched {
         output.remark(&format!("not searched: {}", clean(&part.to_string())));
@@ -31,14 +31,18 @@ pub(super) async fn run(global: &Global, output: Output, args: &SearchArgs) -> a
 }
 
 fn table(matches: &[SearchMatch]) -> Table {
-    let mut table = Table::new(["message", "kind", "where", "sent", "wait reason"]);
+    let mut table = Table::new(["message", "kind", "where", "sent", "wait reason"]).spare(&[
+        "sent",
+        "kind",
+        "wait reason",
+    ]);
     for one in matches {
         let reason = one.wait_reason.as_deref();
         table.row([
             Cell::text(format!("{}/{}", one.queue, one.id)),
             Cell::optional(one.kind.as_deref()),
             Cell::text(&one.location),
-            Cell::text(timestamp(one.enqueued_at)),
+            Cell::time(one.enqueued_at),
             Cell::optional(
                 reason.map(|reason| wait_reason(reason, one.step_kind.as_deref(), one.step.as_deref())),
             ),

@@ -61,7 +61,7 @@ async fn list(output: Output, vtq: &Vtq) -> anyhow::Result<Exit> {
             || state.to_owned(),
             |error| format!("{}: {error}", state.replace("away", "unavailable")),
         );
-        table.row([Cell::number(position), Cell::text(shard.redacted()), Cell::text(text)]);
+        table.row([Cell::number(position), Cell::text(shard.redacted()), Cell::text(text).prose()]);
         documents
             .push(json!({"shard": position, "database": shard.redacted(), "state": state, "error": error}));
     }

@@ -9,8 +9,9 @@ use vtq::{QueueName, Vtq};
 
 use crate::args::{Global, StatusArgs};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, Tone, brief, millis, timestamp};
-use crate::support::metrics::health_cell;
+use crate::output::{Cell, Output, Table, Tone, age, brief, millis, timestamp};
+use crate::support::metrics::{health_cell, state_cell};
+use crate::support::problems::{self, Problem};
 
 /// Ages above this are highlighted. A healthy worker reports and polls more often.
 const SUSPICIOUS: Duration = Duration::from_secs(90);
@@ -43,6 +44,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &StatusArgs) -> a
     workers.retain(|worker| {
         args.queues.is_empty() || args.queues.iter().any(|name| worker.serves(name.as_str()))
     });
+    let output = output.with_ages(&vtq).await;
     output.list(workers.iter().map(|worker| document(worker, &health)), || table(&workers))?;
     if !output.is_json() {
         show_stuck_handlers(output, &workers)?;
@@ -93,14 +95,15 @@ fn show_stuck_handlers(output: Output, workers: &[WorkerInfo]) -> anyhow::Result
     if workers.iter().all(|worker| worker.stuck_handlers.is_empty()) {
         return Ok(());
     }
-    let mut table = Table::new(["stuck handler", "kind", "attempt", "started", "worker"]);
+    let mut table = Table::new(["stuck handler", "kind", "attempt", "started", "worker"])
+        .spare(&["kind", "worker", "attempt"]);
     for worker in workers {
         for StuckHandler { queue, id, kind, attempt, started_at, .. } in &worker.stuck_handlers {
             table.row([
                 Cell::text(format!("{queue}/{id}")).tone(Tone::Bad),
                 Cell::text(kind.as_deref().unwrap_or("-")),
                 Cell::number(*attempt),
-                Cell::text(timestamp(*started_at)),
+                Cell::time(*started_at),
                 Cell::text(&worker.id),
             ]);
         }
@@ -130,11 +133,29 @@ fn show_problems(
     if !workers.is_empty() {
         output.line("")?;
     }
+    if output.is_fitted() {
+        return problems::print(output, &problems.into_iter().map(problem).collect::<Vec<_>>());
+    }
     let mut table = Table::new(["queue", "state"]);
     for queue in problems {
         table.row([Cell::text(&queue.queue), health_cell(queue, None)]);
     }
     output.table(table)
+}
+
+fn problem(health: &QueueHealth) -> Problem {
+    let parts = [
+        health.detail.clone().or_else(|| Some(health.label())),
+        health.since.map(|since| format!("since {}", timestamp(since))),
+        health.last_error.as_ref().map(|error| format!("last error: {error}")),
+    ];
+    Problem {
+        label: state_cell(health),
+        kind: format!("{} {:?}", health.label(), health.last_error),
+        object: format!("queue {}", health.queue),
+        sentence: parts.into_iter().flatten().collect::<Vec<_>>().join("; "),
+        remedy: Some(format!("For a fix, run `vtq doctor {}`", health.queue)),
+    }
 }
 
 /// Implements `--check`: each named queue must have a running worker, or any worker must run if no queue is named.
@@ -168,7 +189,17 @@ fn table(workers: &[WorkerInfo]) -> Table {
         "wake-up",
         "started",
     ];
-    let mut table = Table::new(heads);
+    let mut table = Table::new(heads).spare(&[
+        "queues",
+        "in flight",
+        "heartbeat",
+        "last claim",
+        "wake-up",
+        "started",
+        "version",
+        "host",
+        "pid",
+    ]);
     for worker in workers {
         table.row([
             Cell::text(&worker.id),
@@ -176,12 +207,12 @@ fn table(workers: &[WorkerInfo]) -> Table {
             Cell::text(&worker.host),
             Cell::number(worker.pid),
             Cell::text(&worker.version),
-            Cell::text(worker.queues.join(",")),
+            Cell::names(&worker.queues),
             Cell::number(worker.in_flight),
-            age(Some(worker.heartbeat_age)),
-            age(worker.last_claim_age),
+            ago(Some(worker.heartbeat_age)),
+            ago(worker.last_claim_age),
             wake_up(worker.wake_up.as_deref()),
-            Cell::text(timestamp(worker.started_at)),
+            Cell::time(worker.started_at),
         ]);
     }
     table
@@ -191,15 +222,10 @@ fn state(state: WorkerState) -> Cell {
     Cell::text(state).tone(if state == WorkerState::Running { Tone::Plain } else { Tone::Bad })
 }
 
-fn age(age: Option<Duration>) -> Cell {
-    match age {
-        None => Cell::text("never"),
-        Some(age) => Cell::text(format!("{} ago", brief(age))).tone(if age > SUSPICIOUS {
-            Tone::Bad
-        } else {
-            Tone::Plain
-        }),
-    }
+fn ago(elapsed: Option<Duration>) -> Cell {
+    let Some(elapsed) = elapsed else { return Cell::text("never") };
+    let tone = if elapsed > SUSPICIOUS { Tone::Bad } else { Tone::Plain };
+    Cell::text(format!("{} ago", brief(elapsed))).short(format!("{} ago", age(elapsed))).tone(tone)
 }
 
 /// Highlights a worker that gets no notifications. It still works, but finds new messages only when it polls.

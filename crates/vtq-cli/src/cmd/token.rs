@@ -6,7 +6,7 @@ use vtq::admin::Token;
 use crate::args::Global;
 use crate::args::token::TokenCommand;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, clean, timestamp};
+use crate::output::{Cell, Output, Table, clean};
 
 pub(super) async fn run(global: &Global, output: Output, command: TokenCommand) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -20,7 +20,7 @@ pub(super) async fn run(global: &Global, output: Output, command: TokenCommand) 
         }
         TokenCommand::List => {
             let tokens = vtq.tokens().await?;
-            output.list(&tokens, || table(&tokens))?;
+            output.with_ages(&vtq).await.list(&tokens, || table(&tokens))?;
             if tokens.is_empty() {
                 output.remark("there are no tokens; create one with: vtq token create NAME --scope view");
                 return Ok(Exit::Nothing);
@@ -44,19 +44,24 @@ pub(super) async fn run(global: &Global, output: Output, command: TokenCommand) 
 }
 
 fn table(tokens: &[Token]) -> Table {
-    let mut table = Table::new(["name", "scopes", "queues", "created", "created by"]);
+    let mut table = Table::new(["name", "scopes", "queues", "created", "created by"]).spare(&[
+        "scopes",
+        "queues",
+        "created",
+        "created by",
+    ]);
     for token in tokens {
         let scopes: Vec<&str> = token.scopes.iter().map(|scope| scope.as_str()).collect();
         let queues = match &token.queues {
-            None => "(all)".to_owned(),
-            Some(queues) if queues.is_empty() => "(none)".to_owned(),
-            Some(queues) => queues.join(","),
+            None => Cell::text("(all)"),
+            Some(queues) if queues.is_empty() => Cell::text("(none)"),
+            Some(queues) => Cell::names(queues),
         };
         table.row([
             Cell::text(&token.name),
             Cell::text(scopes.join(",")),
-            Cell::text(queues),
-            Cell::text(timestamp(token.created_at)),
+            queues,
+            Cell::time(token.created_at),
             Cell::text(&token.created_by),
         ]);
     }

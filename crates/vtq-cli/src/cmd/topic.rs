@@ -8,7 +8,7 @@ use crate::args::Global;
 use crate::args::header::headers;
 use crate::args::topic::{ListArgs, PublishArgs, SubscribeArgs, SubscriptionArgs, TopicCommand};
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, timestamp};
+use crate::output::{Cell, Output, Table};
 use crate::support::clock::from_now;
 use crate::support::payload;
 
@@ -66,8 +66,9 @@ async fn unsubscribe(global: &Global, output: Output, args: &SubscriptionArgs) -
 }
 
 async fn list(global: &Global, output: Output, args: &ListArgs) -> anyhow::Result<Exit> {
-    let subscriptions = global.connect().await?.subscriptions(args.topic.as_deref()).await?;
-    output.list(&subscriptions, || table(&subscriptions))?;
+    let vtq = global.connect().await?;
+    let subscriptions = vtq.subscriptions(args.topic.as_deref()).await?;
+    output.with_ages(&vtq).await.list(&subscriptions, || table(&subscriptions))?;
     if subscriptions.is_empty() {
         output.advise("no subscriptions were found. Add one with: vtq topic subscribe QUEUE PATTERN");
         return Ok(Exit::Nothing);
@@ -76,7 +77,12 @@ async fn list(global: &Global, output: Output, args: &ListArgs) -> anyhow::Resul
 }
 
 fn table(subscriptions: &[SubscriptionInfo]) -> Table {
-    let mut table = Table::new(["queue", "pattern", "kind", "priority", "max attempts", "since"]);
+    let mut table = Table::new(["queue", "pattern", "kind", "priority", "max attempts", "since"]).spare(&[
+        "kind",
+        "priority",
+        "max attempts",
+        "since",
+    ]);
     for info in subscriptions {
         table.row([
             Cell::text(&info.queue),
@@ -84,7 +90,7 @@ fn table(subscriptions: &[SubscriptionInfo]) -> Table {
             Cell::optional(info.kind.as_ref()),
             Cell::optional(info.priority),
             Cell::optional(info.max_attempts),
-            Cell::text(timestamp(info.subscribed_at)),
+            Cell::time(info.subscribed_at),
         ]);
     }
     table

@@ -13,7 +13,7 @@ use crate::args::undo::UndoArgs;
 use crate::args::{Global, name};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Cell, Output, Table, messages, timestamp};
+use crate::output::{Cell, Output, Table, messages};
 use crate::support::bulk::{BATCH, print_summary, stopped};
 use crate::support::per_queue::{WithQueue, from_each, queues};
 use crate::support::reveal::{self, Shown};
@@ -118,9 +118,12 @@ async fn list(
     let shown = Shown { command: "undo", queue: names.first(), ids: &[] };
     reveal::record(&vtq, output, secrets, shown).await;
     acts.sort_by_key(|(_, act)| Reverse(act.id));
-    output.list(acts.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item }), || {
-        table(&acts, secrets)
-    })?;
+    output
+        .with_ages(&vtq)
+        .await
+        .list(acts.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item }), || {
+            table(&acts, secrets)
+        })?;
     if let Some((queue, act)) = acts.first() {
         output.advise(&format!("undo one with: vtq undo {queue}/{}", act.id));
     }
@@ -135,16 +138,17 @@ async fn list(
 }
 
 fn table(acts: &[(QueueName, Act)], secrets: RevealArgs) -> Table {
-    let mut table = Table::new(["operation", "type", "messages", "role", "time", "kept until", "filter"]);
+    let mut table = Table::new(["operation", "type", "messages", "role", "time", "kept until", "filter"])
+        .spare(&["messages", "time", "kept until", "filter", "role"]);
     for (queue, act) in acts {
         table.row([
             Cell::text(format!("{queue}/{}", act.id)),
             Cell::text(&act.verb),
             Cell::number(act.messages),
             Cell::text(&act.role),
-            Cell::text(timestamp(act.began_at)),
-            Cell::text(timestamp(act.kept_until)),
-            Cell::text(secrets.apply(&chosen_by(act))),
+            Cell::time(act.began_at),
+            Cell::time(act.kept_until),
+            Cell::text(secrets.apply(&chosen_by(act))).prose(),
         ]);
     }
     table

@@ -3,25 +3,27 @@
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::clean::clean_lines;
+use super::layout::Layout;
 use super::stdio::print_raw;
 use super::table::Table;
 
 /// Redraws tables in place on a terminal, and prints them in sequence otherwise.
 #[derive(Debug)]
 pub(crate) struct LiveTable {
+    layout: Layout,
     is_coloured: bool,
     /// `None` if standard output is not a terminal.
     area: Option<ProgressBar>,
 }
 
 impl LiveTable {
-    pub(super) fn start(is_in_place: bool, is_coloured: bool) -> Self {
+    pub(super) fn start(is_in_place: bool, layout: Layout, is_coloured: bool) -> Self {
         let area = is_in_place.then(|| {
             let area = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout());
             area.set_style(ProgressStyle::with_template("{msg}").expect("the template is well-formed"));
             area
         });
-        Self { is_coloured, area }
+        Self { layout, is_coloured, area }
     }
 
     /// Tells whether tables are redrawn in place, with remarks below them.
@@ -31,7 +33,9 @@ impl LiveTable {
 
     /// Replaces the previous table, and shows a remark below it.
     pub(crate) fn show(&self, table: Table, remark: &str) -> anyhow::Result<()> {
-        let text = table.render(self.is_coloured);
+        // The terminal may have been resized.
+        let layout = if self.layout == Layout::Wide { Layout::Wide } else { Layout::of_stdout() };
+        let text = table.render(layout, self.is_coloured);
         match &self.area {
             Some(area) => {
                 area.set_message(format!("{text}\n{}", clean_lines(remark)));

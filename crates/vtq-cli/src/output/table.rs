@@ -1,57 +1,57 @@
 //! Tables: columns without lines, so that `grep` and `awk` can read them too.
-
-use std::fmt::Display;
-use std::ops::Range;
+//!
+//! On a terminal, a list has one line for each row: it omits columns and cuts free text until it fits. A table without
+//! a header describes one item, so it omits nothing and wraps its values instead.
 
 use comfy_table::presets::NOTHING;
-use comfy_table::{Attribute, CellAlignment, ColumnConstraint, ContentArrangement};
+use comfy_table::{Attribute, CellAlignment};
+use textwrap::{Options, WordSplitter};
 
-use super::clean::clean;
+use super::cell::{Cell, Content, Tone};
+use super::layout::Layout;
+use super::text::ellipsize;
 
 /// The spaces between columns.
-const GAP: u16 = 2;
+const GAP: usize = 2;
 
-/// The minimum width of a wrapped column, including the gap.
-const READABLE: usize = 22;
+/// The width that free text keeps at the expense of spare columns.
+const READABLE: usize = 36;
 
-/// The indentation of a row's continuation lines.
-const INDENT: &str = "    ";
+/// The width that free text keeps even if long names make the row overflow.
+const NARROWEST: usize = 10;
 
-/// The placeholder for a [`Cell::whole`] during layout. No other cell can contain it, because [`clean`] escapes it.
+/// The placeholder for a [`Cell::whole`] during layout. No other cell can contain it, because cells escape it.
 const WHOLE: &str = "\u{1}";
 
 /// A table to be printed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Table {
     heads: Vec<&'static str>,
+    /// The heads on a terminal.
+    labels: Vec<&'static str>,
     rows: Vec<Vec<Cell>>,
-    /// Columns to drop on a narrow terminal, in this order.
+    /// The labels of the columns that a terminal may omit, the most important first.
     spare: Vec<&'static str>,
-}
-
-/// A table cell.
-#[derive(Debug, Clone)]
-pub(crate) struct Cell {
-    text: String,
-    is_number: bool,
-    is_whole: bool,
-    tone: Tone,
-}
-
-/// The colour of a cell. The text must carry the same information.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tone {
-    Plain,
-    Good,
-    Notable,
-    Bad,
-    Faint,
 }
 
 impl Table {
     /// Creates a table. It has no header line if `heads` is empty.
     pub(crate) fn new(heads: impl IntoIterator<Item = &'static str>) -> Self {
-        Self { heads: heads.into_iter().collect(), rows: Vec::new(), spare: Vec::new() }
+        let heads: Vec<_> = heads.into_iter().collect();
+        Self { labels: heads.clone(), heads, ..Self::default() }
+    }
+
+    /// Gives the first column that has this head another one on a terminal.
+    pub(crate) fn label(mut self, head: &str, label: &'static str) -> Self {
+        if let Some(known) = self.labels.iter_mut().find(|known| **known == head) {
+            *known = label;
+        }
+        self
+    }
+
+    /// Names the columns that a terminal shows only if it has room, the most important first.
+    pub(crate) fn spare(self, labels: &[&'static str]) -> Self {
+        Self { spare: labels.to_vec(), ..self }
     }
 
     /// Adds a row.
@@ -59,247 +59,206 @@ impl Table {
         self.rows.push(cells.into_iter().collect());
     }
 
-    /// Marks a column that may be dropped on a narrow terminal. Columns are dropped in the order of these calls.
-    pub(crate) fn spare(&mut self, head: &'static str) {
-        self.spare.push(head);
-    }
-
-    /// Drops spare columns until the table fits the width.
-    fn narrow(&mut self, width: u16) {
-        for head in std::mem::take(&mut self.spare) {
-            if self.width() <= usize::from(width) {
-                return;
-            }
-            if let Some(column) = self.heads.iter().position(|known| *known == head) {
-                self.heads.remove(column);
-                self.rows.iter_mut().for_each(|row| drop(row.remove(column)));
-            }
+    pub(super) fn render(mut self, layout: Layout, is_coloured: bool) -> String {
+        self.rows.iter_mut().flatten().for_each(|cell| cell.adapt(layout));
+        let mut footer = None;
+        match layout {
+            Layout::Fitted { width, .. } if self.heads.is_empty() => self.wrap_values(width),
+            Layout::Fitted { width, .. } => footer = self.fit(width),
+            Layout::Piped | Layout::Wide => {}
         }
+        let mut lines = self.draw(layout, is_coloured);
+        lines.extend(footer);
+        lines.join("\n")
     }
 
-    /// Returns the width without wrapping.
-    fn width(&self) -> usize {
-        let widest = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            let texts = cells.map(|cell| cell.text.as_str()).chain(self.heads.get(column).copied());
-            texts.map(|text| text.chars().count()).max().unwrap_or(0)
+    fn cells(&self, column: usize) -> impl Iterator<Item = &Cell> {
+        self.rows.iter().filter_map(move |row| row.get(column))
+    }
+
+    /// Returns the width of these columns if free text takes at most `limit`.
+    fn width(&self, columns: &[usize], limit: usize) -> usize {
+        let of_cell = |cell: &Cell| match cell.content {
+            Content::Prose | Content::Whole => cell.width().min(limit),
+            _ => cell.width(),
         };
-        let columns = self.heads.len();
-        (0..columns).map(widest).sum::<usize>() + columns.saturating_sub(1) * usize::from(GAP)
-    }
-
-    pub(super) fn render(self, is_coloured: bool) -> String {
-        // Rows are wrapped only on a terminal.
-        let terminal = comfy_table::Table::new().width();
-        self.fold(is_coloured, terminal)
-    }
-
-    fn fold(mut self, is_coloured: bool, width: Option<u16>) -> String {
-        if let Some(width) = width {
-            self.narrow(width);
-        }
-        let too_narrow = width.filter(|width| self.heads.is_empty() || self.width() > usize::from(*width));
-        match too_narrow.map(|width| self.parts(width)) {
-            Some(parts) if parts.len() > 1 => self.in_parts(&parts, is_coloured),
-            _ => self.whole(is_coloured, too_narrow),
-        }
-    }
-
-    /// Splits the columns over several lines if the table is too wide and wrapping its widest column would make it
-    /// unreadable. Returns the columns of each line.
-    fn parts(&self, width: u16) -> Vec<Range<usize>> {
-        let wide = |text: &str| text.chars().count() + usize::from(GAP);
-        let columns = self.heads.len();
-        let widths: Vec<usize> = (0..columns)
-            .map(|column| {
-                let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| wide(&cell.text));
-                cells.max().unwrap_or_default().max(wide(self.heads[column]))
-            })
-            .collect();
-        let width = usize::from(width);
-        let widest = widths.iter().max().copied().unwrap_or_default();
-        if widths.iter().sum::<usize>() - widest + widest.min(READABLE) <= width {
-            return std::iter::once(0..columns).collect();
-        }
-        let mut parts: Vec<Range<usize>> = Vec::new();
-        let mut taken = 0;
-        for (column, wide) in widths.into_iter().enumerate() {
-            match parts.last_mut() {
-                Some(part) if taken + wide <= width => part.end = column + 1,
-                _ => {
-                    taken = if parts.is_empty() { 0 } else { INDENT.len() };
-                    parts.push(column..column + 1);
-                }
-            }
-            taken += wide;
-        }
-        parts
-    }
-
-    /// Renders each row on several lines, and indents all but the first.
-    fn in_parts(self, parts: &[Range<usize>], is_coloured: bool) -> String {
-        let part = |columns: &Range<usize>| {
-            let rows = self.rows.iter().map(|row| row[columns.clone()].to_vec()).collect();
-            Self { heads: self.heads[columns.clone()].to_vec(), rows, spare: Vec::new() }
-                .whole(is_coloured, None)
+        let of_column = |&column: &usize| {
+            let head = self.labels.get(column).map_or(0, |label| label.len());
+            self.cells(column).map(of_cell).fold(head, usize::max) + GAP
         };
-        let texts: Vec<String> = parts.iter().map(part).collect();
-        let mut lines: Vec<_> = texts.iter().map(|text| text.lines()).collect();
-        let mut folded = Vec::new();
-        while let Some(first) = lines[0].next() {
-            folded.push(first.to_owned());
-            let rest = lines[1..].iter_mut().filter_map(Iterator::next);
-            folded.extend(rest.map(|line| format!("{INDENT}{line}")));
-        }
-        folded.join("\n")
+        columns.iter().map(of_column).sum::<usize>().saturating_sub(GAP)
     }
 
-    fn whole(self, is_coloured: bool, width: Option<u16>) -> String {
+    /// Fits a list to a terminal. Returns the line that says what is missing.
+    fn fit(&mut self, width: usize) -> Option<String> {
+        let (shown, omitted) = self.choose_columns(width);
+        let limits: Vec<usize> = (NARROWEST + 1..=width).collect();
+        let limit = NARROWEST + limits.partition_point(|limit| self.width(&shown, *limit) <= width);
+        self.heads = shown.iter().map(|column| self.labels[*column]).collect();
+        for row in &mut self.rows {
+            *row = shown.iter().map(|column| row[*column].clone()).collect();
+        }
+        let mut is_shortened = false;
+        for cell in self.rows.iter_mut().flatten() {
+            if cell.content == Content::Prose && cell.width() > limit {
+                cell.text = ellipsize(&cell.text, limit);
+                is_shortened = true;
+            }
+            is_shortened |= cell.content == Content::Summary;
+        }
+        if omitted.is_empty() {
+            return is_shortened.then(|| "Use --wide for the full text.".to_owned());
+        }
+        let named = format!("Use --wide for {}.", omitted.join(", ").to_uppercase());
+        Some(if named.len() <= width { named } else { "Use --wide for more columns.".to_owned() })
+    }
+
+    /// Returns the columns to show, and the labels of the omitted ones that have content.
+    fn choose_columns(&self, width: usize) -> (Vec<usize>, Vec<&'static str>) {
+        let rank = |column: usize| self.spare.iter().position(|label| *label == self.labels[column]);
+        let mut columns: Vec<usize> = (1..self.labels.len()).collect();
+        columns.retain(|column| self.cells(*column).any(|cell| !cell.text.is_empty()));
+        columns.sort_by_key(|column| rank(*column));
+        let (empty, filled): (Vec<_>, Vec<_>) =
+            columns.into_iter().partition(|column| self.cells(*column).all(Cell::is_empty));
+        let (mut shown, mut omitted) = (vec![0], Vec::new());
+        for column in filled {
+            shown.push(column);
+            // The start of a text is better than none of it.
+            let is_prose = self.cells(column).any(|cell| cell.content == Content::Prose);
+            let limit = if is_prose { READABLE / 2 } else { READABLE };
+            if rank(column).is_some() && self.width(&shown, limit) > width {
+                shown.pop();
+                omitted.push(self.labels[column]);
+            }
+        }
+        // Empty columns get only the room that is left.
+        for column in empty {
+            shown.push(column);
+            if self.width(&shown, usize::MAX) > width {
+                shown.pop();
+            }
+        }
+        shown.sort_unstable();
+        (shown, omitted)
+    }
+
+    /// Wraps the second column, which has the values of a single item.
+    fn wrap_values(&mut self, width: usize) {
+        let count = self.rows.first().map_or(0, Vec::len);
+        let others: Vec<usize> = (0..count).filter(|column| *column != 1).collect();
+        let room = width.saturating_sub(self.width(&others, usize::MAX) + GAP).max(NARROWEST);
+        let values = self.rows.iter_mut().filter_map(|row| row.get_mut(1));
+        for cell in values.filter(|cell| cell.content != Content::Whole) {
+            // A long ID overflows, so that it can be copied, unless a column follows. Some scripts have no spaces.
+            let splits_words = count > 2 || !cell.text.is_ascii();
+            let options = Options::new(room).word_splitter(WordSplitter::NoHyphenation);
+            cell.text = textwrap::fill(&cell.text, options.break_words(splits_words));
+        }
+    }
+
+    fn draw(&self, layout: Layout, is_coloured: bool) -> Vec<String> {
         let mut table = comfy_table::Table::new();
         table.load_style(NOTHING);
-        table.set_content_arrangement(ContentArrangement::Disabled);
-        if let Some(width) = width {
-            table.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
-        }
         if is_coloured {
             table.enforce_styling();
         }
+        if layout != Layout::Piped {
+            // Padding inside a colour code could not be trimmed, and would make the line overflow.
+            table.style_text_only();
+        }
         if !self.heads.is_empty() {
-            let numbers = |column: usize| {
-                self.rows.iter().any(|row| row.get(column).is_some_and(|cell| cell.is_number))
-            };
             table.set_header(self.heads.iter().enumerate().map(|(column, head)| {
                 let cell = comfy_table::Cell::new(head.to_uppercase());
                 let cell = if is_coloured { cell.add_attribute(Attribute::Bold) } else { cell };
-                if numbers(column) { cell.set_alignment(CellAlignment::Right) } else { cell }
+                let has_numbers = self.cells(column).any(|cell| cell.content == Content::Number);
+                if has_numbers { cell.set_alignment(CellAlignment::Right) } else { cell }
             }));
         }
-        let whole = self.rows.iter().flatten().filter(|cell| cell.is_whole);
-        let mut whole = whole.map(|cell| cell.text.clone()).collect::<Vec<_>>().into_iter();
-        for row in self.rows {
-            table.add_row(row.into_iter().map(|cell| cell.styled(is_coloured)));
+        for row in &self.rows {
+            table.add_row(row.iter().map(|cell| styled(cell, is_coloured)));
         }
         for column in table.column_iter_mut() {
-            column.set_padding((0, GAP));
+            column.set_padding((0, GAP as u16));
         }
-        if width.is_some() {
-            wrap_widest_column(&mut table);
-        }
+        let mut whole = self.rows.iter().flatten().filter(|cell| cell.content == Content::Whole);
         let lines = table.lines().map(|line| match line.split_once(WHOLE) {
-            Some((before, _)) => format!("{before}{}", whole.next().unwrap_or_default()),
+            Some((before, _)) => format!("{before}{}", whole.next().map_or("", |cell| &cell.text)),
             None => line.trim_end().to_owned(),
         });
-        lines.collect::<Vec<_>>().join("\n")
+        lines.collect()
     }
 }
 
-impl Cell {
-    /// Text, made safe for a terminal.
-    pub(crate) fn text(text: impl Display) -> Self {
-        Self { text: clean(&text.to_string()), is_number: false, is_whole: false, tone: Tone::Plain }
-    }
-
-    /// Text to be copied, for the last column: it stays on one line, however long, and widens no column.
-    pub(crate) fn whole(text: impl Display) -> Self {
-        Self { is_whole: true, ..Self::text(text) }
-    }
-
-    /// A right-aligned number.
-    pub(crate) fn number(number: impl Display) -> Self {
-        Self { text: number.to_string(), is_number: true, is_whole: false, tone: Tone::Plain }
-    }
-
-    /// Text that may be missing.
-    pub(crate) fn optional(text: Option<impl Display>) -> Self {
-        text.map_or_else(|| Self::text("-").tone(Tone::Faint), Self::text)
-    }
-
-    /// Sets the colour.
-    pub(crate) fn tone(mut self, tone: Tone) -> Self {
-        self.tone = tone;
-        self
-    }
-
-    fn styled(self, is_coloured: bool) -> comfy_table::Cell {
-        use comfy_table::Color::{DarkGreen, DarkRed, DarkYellow};
-        let cell = comfy_table::Cell::new(if self.is_whole { WHOLE } else { &self.text });
-        let cell = if self.is_number { cell.set_alignment(CellAlignment::Right) } else { cell };
-        match self.tone {
-            Tone::Plain => cell,
-            _ if !is_coloured => cell,
-            Tone::Good => cell.fg(DarkGreen),
-            Tone::Notable => cell.fg(DarkYellow),
-            Tone::Bad => cell.fg(DarkRed),
-            Tone::Faint => cell.add_attribute(Attribute::Dim),
-        }
-    }
-}
-
-/// Wraps the widest column of a table that is too wide, provided that it stays readable. Numbers, names and
-/// timestamps are not wrapped.
-fn wrap_widest_column(table: &mut comfy_table::Table) {
-    let widths = table.column_max_content_widths();
-    let Some((widest, _)) = widths.iter().enumerate().max_by_key(|(_, width)| **width) else { return };
-    let others = widths.iter().enumerate().filter(|(column, _)| *column != widest);
-    let others: u32 = others.map(|(_, width)| u32::from(*width) + u32::from(GAP)).sum();
-    let has_room = table.width().is_some_and(|width| others + READABLE as u32 <= u32::from(width));
-    if !has_room {
-        table.set_content_arrangement(ContentArrangement::Disabled);
-        return;
-    }
-    for column in table.column_iter_mut().filter(|column| column.index != widest) {
-        column.set_constraint(ColumnConstraint::ContentWidth);
+fn styled(cell: &Cell, is_coloured: bool) -> comfy_table::Cell {
+    use comfy_table::Color::{DarkGreen, DarkRed, DarkYellow};
+    let plain = match cell.content {
+        Content::Whole => comfy_table::Cell::new(WHOLE),
+        Content::Number => comfy_table::Cell::new(&cell.text).set_alignment(CellAlignment::Right),
+        _ => comfy_table::Cell::new(&cell.text),
+    };
+    match cell.tone {
+        Tone::Plain => plain,
+        _ if !is_coloured => plain,
+        Tone::Good => plain.fg(DarkGreen),
+        Tone::Notable => plain.fg(DarkYellow),
+        Tone::Bad => plain.fg(DarkRed),
+        Tone::Faint => plain.add_attribute(Attribute::Dim),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use unicode_width::UnicodeWidthStr;
+
     use super::*;
 
-    fn wide() -> Table {
-        let mut table = Table::new(["worker", "host", "heartbeat", "started"]);
-        for host in ["shop-1", "shop-2"] {
-            table.row([
-                Cell::text("w"),
-                Cell::text(host),
-                Cell::text("2m 50s ago"),
-                Cell::text("2026-12-22T04:56Z"),
-            ]);
-        }
-        table
+    fn fitted(table: Table, width: usize) -> String {
+        table.render(Layout::Fitted { width, now: None }, false)
     }
 
     #[test]
-    fn long_row_wraps() {
-        let expected = "\
-WORKER  HOST
-    HEARTBEAT
-    STARTED
-w       shop-1
-    2m 50s ago
-    2026-12-22T04:56Z
-w       shop-2
-    2m 50s ago
-    2026-12-22T04:56Z";
-
-        assert_eq!(wide().fold(false, Some(22)), expected);
-        assert_eq!(wide().fold(false, Some(47)).lines().count(), 3);
-        assert!(wide().fold(false, Some(34)).lines().all(|line| line.chars().count() <= 34));
-    }
-
-    #[test]
-    fn narrow_terminal_omits_optional_columns() {
+    fn narrow_terminal_omits_empty_columns_and_then_the_least_important() {
         let shown = |width| {
-            let mut table = Table::new(["queue", "last error", "state"]);
-            table.row(["orders", "ConnectionRefused", "running"].map(Cell::text));
-            table.spare("last error");
-            table.spare("state");
-            table.fold(false, width)
+            let mut table =
+                Table::new(["queue", "dead", "last error", "state"]).spare(&["state", "last error"]);
+            table.row([
+                Cell::text("orders"),
+                Cell::number(0),
+                Cell::text("ConnectionRefused"),
+                Cell::text("running"),
+            ]);
+            fitted(table, width)
         };
 
-        assert_eq!(shown(None), shown(Some(34)));
-        assert_eq!(shown(Some(33)), "QUEUE   STATE\norders  running");
-        assert_eq!(shown(Some(14)), "QUEUE\norders");
+        assert!(shown(40).ends_with("\norders     0  ConnectionRefused  running"));
+        assert!(shown(34).ends_with("\norders  ConnectionRefused  running"));
+        assert!(shown(33).ends_with("running\nUse --wide for LAST ERROR."));
+        assert_eq!(shown(5), "QUEUE\norders\nUse --wide for more columns.");
+    }
+
+    #[test]
+    fn any_free_text_is_cut_to_the_width_and_a_name_never_is() {
+        let pieces = ["a", " ", "語", "e\u{301}", "👩‍👩‍👧", "❤️", "🇩🇪", "\n", "\u{1b}[2J", "لا"];
+        for seed in 0..300 {
+            let mut random = StdRng::seed_from_u64(seed);
+            let (width, name) = (random.random_range(60..130), "名".repeat(random.random_range(1..24)));
+            let error: String = (0..random.random_range(0..90))
+                .map(|_| pieces[random.random_range(0..pieces.len())])
+                .collect();
+            let mut table = Table::new(["name", "error"]);
+            table.row([Cell::text(&name), Cell::text(error).prose()]);
+
+            let text = fitted(table, width);
+
+            assert!(
+                text.contains(&name) && text.lines().all(|line| line.width() <= width),
+                "seed {seed}: {text}"
+            );
+            assert_eq!(text.lines().count(), 2 + usize::from(text.contains('…')), "seed {seed}: {text}");
+        }
     }
 
     #[test]
@@ -311,7 +270,7 @@ w       shop-2
             Cell::whole("SELECT a, statement, that, is, longer, than, the, terminal;"),
         ]);
 
-        let text = table.fold(false, Some(40));
+        let text = fitted(table, 40);
 
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), 3, "{text}");

@@ -4,11 +4,38 @@ use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::Value;
+use unicode_segmentation::UnicodeSegmentation;
+use unicode_width::UnicodeWidthStr;
 pub(crate) use vtq::brief;
 
 /// Formats a timestamp in UTC, to the second.
 pub(crate) fn timestamp(at: DateTime<Utc>) -> String {
     at.to_rfc3339_opts(SecondsFormat::Secs, true)
+}
+
+/// Formats a duration in one unit, rounded down: `90s`, `5m`, `6d`.
+pub(crate) fn age(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')];
+    let (length, unit) = units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, 's'));
+    format!("{}{unit}", seconds / length)
+}
+
+/// Formats a timestamp as `6d ago` or `in 5m`.
+pub(super) fn relative(at: DateTime<Utc>, now: DateTime<Utc>) -> String {
+    let seconds = (at - now).num_seconds();
+    let distance = age(Duration::from_secs(seconds.unsigned_abs()));
+    if seconds > 0 { format!("in {distance}") } else { format!("{distance} ago") }
+}
+
+/// Cuts a text, so that it takes at most `width` terminal columns with its ellipsis.
+pub(super) fn ellipsize(text: &str, width: usize) -> String {
+    let mut taken = 0;
+    let kept = text.graphemes(true).take_while(|grapheme| {
+        taken += grapheme.width();
+        taken < width
+    });
+    kept.chain(["…"]).collect()
 }
 
 /// Returns ` until TIMESTAMP` for a pause with an end time, and an empty string otherwise.
@@ -39,7 +66,7 @@ pub(crate) fn wait_reason(reason: &str, step_kind: Option<&str>, step: Option<&s
         .map_or_else(|| reason.to_owned(), |(kind, step)| format!("{reason} on {kind} \"{step}\""))
 }
 
-/// Truncates a text for a table row. `--json` prints the full text.
+/// Truncates a text for a row of a piped table. `--wide` and `--json` print the full text.
 pub(crate) fn truncate(text: &str) -> String {
     const SHOWN: usize = 80;
     match text.char_indices().nth(SHOWN) {

@@ -19,7 +19,8 @@ pub(crate) fn documents(attempts: &[Attempt]) -> Vec<Document<'_>> {
 
 pub(crate) fn table(attempts: &[Attempt]) -> Table {
     let mut table =
-        Table::new(["delivery", "attempt", "outcome", "ended", "duration", "due again", "error", "worker"]);
+        Table::new(["delivery", "attempt", "outcome", "ended", "duration", "due again", "error", "worker"])
+            .spare(&["ended", "attempt", "duration", "due again", "worker"]);
     for attempt in attempts {
         // A deferred or released delivery has a reason instead of an error.
         let why = [&attempt.reason, &attempt.error_class, &attempt.error_code, &attempt.error_message];
@@ -30,7 +31,7 @@ pub(crate) fn table(attempts: &[Attempt]) -> Table {
             Cell::text(timestamp(attempt.ended_at)),
             Cell::optional(took(attempt).map(brief)),
             Cell::optional(attempt.visible_at.map(timestamp)),
-            Cell::optional(error_line(&why)),
+            Cell::optional(error_line(&why)).prose(),
             Cell::optional(attempt.worker.as_deref()),
         ]);
     }

@@ -34,8 +34,12 @@ pub(crate) fn health_cell(health: &QueueHealth, paused_until: Option<DateTime<Ut
         _ => health.since.map(|since| format!(" since {}", timestamp(since))).unwrap_or_default(),
     };
     let detail = health.detail.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
-    let error = health.last_error.as_ref().map(|error| format!("; last error: {}", truncate(error)));
-    Cell::text(format!("{}{period}{detail}{}", health.label(), error.unwrap_or_default())).tone(tone(health))
+    let sentence = |error: Option<String>| {
+        let error = error.map(|error| format!("; last error: {error}")).unwrap_or_default();
+        format!("{}{period}{detail}{error}", health.label())
+    };
+    let piped = sentence(health.last_error.as_deref().map(truncate));
+    Cell::text(sentence(health.last_error.clone())).piped(Some(piped)).tone(tone(health))
 }
 
 fn tone(health: &QueueHealth) -> Tone {

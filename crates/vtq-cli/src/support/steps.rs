@@ -7,7 +7,8 @@ use crate::output::{Cell, Output, Table, timestamp};
 /// Prints the key `steps` of `vtq.explain` after a blank line, if the message has it.
 pub(crate) fn print(output: Output, steps: Option<&Value>) -> anyhow::Result<()> {
     let Some(steps) = steps.and_then(Value::as_array) else { return Ok(()) };
-    let mut table = Table::new(["step", "kind", "state", "added", "ended", "due", "batch", "error"]);
+    let mut table = Table::new(["step", "kind", "state", "added", "ended", "due", "batch", "error"])
+        .spare(&["error", "kind", "due", "ended", "added", "batch"]);
     for step in steps {
         let text = |key: &str| Cell::optional(step[key].as_str());
         let time =
@@ -20,7 +21,7 @@ pub(crate) fn print(output: Output, steps: Option<&Value>) -> anyhow::Result<()>
             time("ended_at"),
             time("due_at"),
             Cell::optional(step["batch_id"].as_i64()),
-            text("error"),
+            text("error").prose(),
         ]);
     }
     output.line("")?;

@@ -71,6 +71,8 @@ mod steps;
 mod stream;
 mod support;
 #[cfg(feature = "all-tests")]
+mod tables;
+#[cfg(feature = "all-tests")]
 mod terminal;
 #[cfg(feature = "all-tests")]
 mod topic;

@@ -222,3 +222,17 @@ async fn invalid_schedule_is_rejected_in_one_sentence() {
     assert!(cli.run(&add(&["--missed", "some"])).failed().contains("skip, once, all"));
     assert_eq!(cli.sql("SELECT count(*) FROM vtq._schedule").await, "0");
 }
+
+#[tokio::test]
+async fn interval_of_a_month_is_explained() {
+    let cli = Cli::with_queues(&["bills"]).await;
+    let add = |timing: [&str; 2]| {
+        cli.run(&[&["schedule", "add", "a", "--queue", "bills", "--message", "1"][..], &timing].concat())
+    };
+
+    for timing in [["--every", "1 month"], ["--every", "P3M"], ["--cron", "@every 1mon"]] {
+        assert!(add(timing).stderr().contains("30 days"), "{timing:?}");
+    }
+    assert!(cli.run_on_terminal(&["schedule", "list"]).contains("@every 30d"));
+    add(["--every", "7d"]).done();
+}

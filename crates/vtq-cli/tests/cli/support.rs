@@ -58,12 +58,17 @@ impl Cli {
 
     /// Runs the binary with a terminal as its standard output, and returns what the terminal shows.
     pub(crate) fn run_on_terminal(&self, args: &[&str]) -> String {
-        let size = Winsize { ws_row: 50, ws_col: 500, ws_xpixel: 0, ws_ypixel: 0 };
+        self.run_in_columns(500, args)
+    }
+
+    /// Does the same on a terminal of this width.
+    pub(crate) fn run_in_columns(&self, width: u16, args: &[&str]) -> String {
+        let size = Winsize { ws_row: 50, ws_col: width, ws_xpixel: 0, ws_ypixel: 0 };
         let terminal = openpty(&size, None).unwrap();
         // Other tests' processes must not inherit the terminal, and only a clone is closed on exec.
         let (mut screen, output) = (File::from(terminal.master), terminal.slave.try_clone().unwrap());
         drop(terminal.slave);
-        let mut child = self.command(args).stdout(output).spawn().unwrap();
+        let mut child = self.command(args).env_remove("NO_COLOR").stdout(output).spawn().unwrap();
         let mut shown = Vec::new();
         // Linux reports the end of a terminal's output as an error.
         let _ = screen.read_to_end(&mut shown);
@@ -107,7 +112,7 @@ impl Cli {
 pub(crate) fn bare(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vtq"));
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("PG") || name == "VTQ_SHARD_URLS" {
+        if name.to_string_lossy().starts_with("PG") || name == "VTQ_SHARD_URLS" || name == "VTQ_DEV_PORT" {
             command.env_remove(name);
         }
     }

@@ -117,8 +117,9 @@ pub(super) async fn list(global: &Global, output: Output, args: &ListArgs) -> an
     let filter = args.state.into_iter().fold(BatchFilter::new().limit(args.limit), BatchFilter::state);
     let filter = args.queue.iter().fold(filter, BatchFilter::queue);
     let filter = if args.no_children { filter.without_children() } else { filter };
-    let batches = global.connect().await?.batches(&filter).await?;
-    output.list(&batches, || overview(&batches))?;
+    let vtq = global.connect().await?;
+    let batches = vtq.batches(&filter).await?;
+    output.with_ages(&vtq).await.list(&batches, || overview(&batches))?;
     if batches.is_empty() {
         output.advise("no batch was found");
         return Ok(Exit::Nothing);
@@ -128,7 +129,8 @@ pub(super) async fn list(global: &Global, output: Output, args: &ListArgs) -> an
 
 fn overview(batches: &[BatchStatus]) -> Table {
     let mut table =
-        Table::new(["batch", "name", "state", "total", "queued", "succeeded", "dead", "dropped", "created"]);
+        Table::new(["batch", "name", "state", "total", "queued", "succeeded", "dead", "dropped", "created"])
+            .spare(&["name", "total", "queued", "dead", "succeeded", "created", "dropped"]);
     for batch in batches {
         let tone = match batch.state {
             _ if batch.error.is_some() => Tone::Bad,
@@ -137,14 +139,14 @@ fn overview(batches: &[BatchStatus]) -> Table {
         };
         table.row([
             Cell::number(batch.batch_id),
-            Cell::optional(batch.name.as_deref().map(truncate)),
+            Cell::optional(batch.name.as_deref()).piped(batch.name.as_deref().map(truncate)),
             Cell::text(batch.state).tone(tone),
             Cell::number(batch.total),
             Cell::number(batch.queued),
             Cell::number(batch.succeeded),
             Cell::number(batch.dead),
             Cell::number(batch.dropped),
-            Cell::text(timestamp(batch.created_at)),
+            Cell::time(batch.created_at),
         ]);
     }
     table

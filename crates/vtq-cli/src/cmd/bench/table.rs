@@ -12,7 +12,7 @@ const UNSEEN: &str = "not available";
 /// Prints the result.
 pub(super) fn print(report: &Report, output: Output) -> anyhow::Result<()> {
     let server = &report.server;
-    output.line(&format!(
+    output.paragraph(&format!(
         "PostgreSQL {}, fsync {}, synchronous_commit {}; on ack: {}; messages of {} bytes\n",
         server.version,
         server.fsync,

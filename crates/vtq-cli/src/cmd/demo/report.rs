@@ -126,7 +126,7 @@ fn table_of_history(deliveries: &[Delivery]) -> Table {
             Cell::text(&delivery.outcome),
             Cell::number(exact(delivery.held_ms)),
             Cell::number(delivery.waited_ms.map_or_else(|| "-".into(), exact)),
-            Cell::text(delivery.why.as_deref().unwrap_or("-")),
+            Cell::text(delivery.why.as_deref().unwrap_or("-")).prose(),
         ]);
     }
     table

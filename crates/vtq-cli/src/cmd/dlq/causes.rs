@@ -9,7 +9,7 @@ use vtq::{QueueName, Reason};
 use crate::args::Global;
 use crate::args::dlq::CausesArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, brief, error_line, letters, timestamp, truncate};
+use crate::output::{Cell, Output, Table, brief, error_line, letters};
 use crate::support::per_queue::{WithQueue, from_each, queues};
 
 pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> anyhow::Result<Exit> {
@@ -22,9 +22,12 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
     found.sort_by_key(|(_, cause)| Reverse((cause.letters, cause.last_dead_at)));
     found.truncate(args.limit.into());
 
-    output.list(found.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item }), || {
-        table(&found, now)
-    })?;
+    output
+        .with_ages(&vtq)
+        .await
+        .list(found.iter().map(|(queue, item)| WithQueue { queue: queue.as_str(), item }), || {
+            table(&found, now)
+        })?;
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
@@ -57,19 +60,22 @@ pub(super) async fn run(global: &Global, output: Output, args: CausesArgs) -> an
 
 fn table(found: &[(QueueName, Cause)], now: DateTime<Utc>) -> Table {
     let mut table =
-        Table::new(["queue", "cause", "count", "first", "latest", "last seen", "reason", "example", "error"]);
+        Table::new(["queue", "cause", "count", "first", "latest", "last seen", "reason", "example", "error"])
+            .spare(&["latest", "example", "reason", "first"]);
     for (queue, cause) in found {
         let error = error_line(&[&cause.error_class, &cause.error_message]);
+        let why = error.as_deref().map(str::trim).filter(|text| !text.is_empty()).unwrap_or(&cause.reason);
         table.row([
             Cell::text(queue),
             Cell::text(&cause.cause),
             Cell::number(cause.letters),
-            Cell::text(timestamp(cause.first_dead_at)),
-            Cell::text(timestamp(cause.last_dead_at)),
-            Cell::text(brief((now - cause.last_dead_at).to_std().unwrap_or_default())),
+            Cell::time(cause.first_dead_at),
+            Cell::time(cause.last_dead_at),
+            // On a terminal, the previous column already shows this age.
+            Cell::text(brief((now - cause.last_dead_at).to_std().unwrap_or_default())).short(""),
             Cell::text(&cause.reason),
             Cell::text(format!("{queue}/{}", cause.example)),
-            Cell::optional(error.as_deref().map(truncate)),
+            Cell::excerpt(error.as_deref()).short(why),
         ]);
     }
     table

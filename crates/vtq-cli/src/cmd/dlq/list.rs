@@ -13,7 +13,7 @@ use vtq::{MessageId, Queue, QueueName};
 use crate::args::Global;
 use crate::args::dlq::ListArgs;
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, letters, timestamp, truncate};
+use crate::output::{Cell, Output, Table, letters};
 use crate::support::per_queue::{from_each, queues};
 
 /// A position in the list, which is sorted newest first, and then by queue and ID.
@@ -55,7 +55,7 @@ pub(super) async fn run(global: &Global, output: Output, args: ListArgs) -> anyh
     let has_more = listed.len() >= usize::from(args.limit);
     listed.truncate(args.limit.into());
 
-    output.list(listed.iter().map(document), || table(&listed))?;
+    output.with_ages(&vtq).await.list(listed.iter().map(document), || table(&listed))?;
     if let Some(exit) = errors.report(global).await {
         return Ok(exit);
     }
@@ -92,17 +92,22 @@ fn table(listed: &[Listed]) -> Table {
     let mut heads = vec!["message"];
     heads.extend(has_kinds.then_some("kind"));
     heads.extend(["dead-lettered", "reason", "attempts", "redrives", "error class", "error message"]);
-    let mut table = Table::new(heads);
+    let mut table = Table::new(heads)
+        .label("dead-lettered", "when")
+        .label("error message", "error")
+        .spare(&["when", "kind", "error class", "reason", "attempts", "redrives"]);
     for (cursor, letter) in listed {
+        let mut errors = [&letter.error_message, &letter.error_class].into_iter().flatten();
+        let why = errors.find(|text| !text.trim().is_empty()).unwrap_or(&letter.reason);
         let mut cells = vec![Cell::text(format!("{}/{}", cursor.queue, letter.id))];
         cells.extend(has_kinds.then(|| Cell::optional(letter.kind.as_deref())));
         cells.extend([
-            Cell::text(timestamp(letter.dead_lettered_at)),
+            Cell::time(letter.dead_lettered_at),
             Cell::text(&letter.reason),
             Cell::number(letter.attempts),
             Cell::number(letter.redrives),
             Cell::optional(letter.error_class.as_deref()),
-            Cell::optional(letter.error_message.as_deref().map(truncate)),
+            Cell::excerpt(letter.error_message.as_deref()).short(why.trim()),
         ]);
         table.row(cells);
     }

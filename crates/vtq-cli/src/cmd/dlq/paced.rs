@@ -10,7 +10,7 @@ use crate::args::Global;
 use crate::args::redrive::{ContinueArgs, StatusArgs, StopArgs};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Cell, Output, Table, brief, clean, letters, print_error, timestamp};
+use crate::output::{Cell, Output, Table, brief, clean, letters, print_error};
 use crate::support::bulk::{BATCH, print_summary};
 
 /// The pause between steps, so that a high rate is not one transaction for each message.
@@ -22,7 +22,7 @@ pub(super) async fn status(global: &Global, output: Output, args: &StatusArgs) -
         Some(name) => Vec::from_iter(vtq.queue(name)?.redrive_status().await?),
         None => vtq.redrives().await?,
     };
-    output.list(redrives.iter(), || table(&redrives))?;
+    output.with_ages(&vtq).await.list(redrives.iter(), || table(&redrives))?;
     if redrives.is_empty() {
         output.remark("no trial or rate-limited retry has been started");
         return Ok(Exit::Nothing);
@@ -38,20 +38,21 @@ pub(super) async fn status(global: &Global, output: Output, args: &StatusArgs) -
 fn table(redrives: &[RedriveStatus]) -> Table {
     let mut table = Table::new([
         "queue", "state", "cause", "retried", "total", "done", "failed", "rate", "started", "by",
-    ]);
+    ])
+    .spare(&["retried", "total", "failed", "done", "started", "rate", "cause", "by"]);
     for redrive in redrives {
         let per = brief(Duration::from_secs_f64(redrive.per_ms / 1000.0));
         let outcomes = |number: u64| redrive.trial.or(redrive.max_failures).map(|_| number);
         table.row([
             Cell::text(&redrive.queue),
-            Cell::text(describe(redrive)),
+            Cell::text(describe(redrive)).prose(),
             Cell::optional(redrive.cause.as_ref().map(|cause| &cause.cause)),
             Cell::number(redrive.sent),
             Cell::number(redrive.total),
             Cell::optional(outcomes(redrive.done)),
             Cell::optional(outcomes(redrive.failed)),
             Cell::optional(redrive.rate.map(|rate| format!("{rate} per {per}"))),
-            Cell::text(timestamp(redrive.started_at)),
+            Cell::time(redrive.started_at),
             Cell::text(&redrive.started_by),
         ]);
     }

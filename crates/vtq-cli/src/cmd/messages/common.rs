@@ -29,13 +29,13 @@ pub(super) async fn run(
 }
 
 fn table(backlog: &Backlog, secrets: RevealArgs) -> Table {
-    let mut table = Table::new(["part", "key", "value", "messages", "share"]);
+    let mut table = Table::new(["part", "key", "value", "messages", "share"]).spare(&["share"]);
     for share in &backlog.shares {
         let is_masked = secrets.apply(share.filter.get()) != share.filter.get();
         table.row([
             Cell::text(&share.part),
             Cell::optional(share.key.as_deref()),
-            Cell::text(if is_masked { "\"[masked]\"" } else { share.value.get() }),
+            Cell::text(if is_masked { "\"[masked]\"" } else { share.value.get() }).prose(),
             Cell::number(share.messages),
             Cell::number(format!("{}%", 100 * share.messages / backlog.total.max(1))),
         ]);

@@ -20,11 +20,15 @@ pub(super) async fn run(output: Output, queue: &Queue, limit: u16) -> anyhow::Re
 }
 
 fn table(queue: &str, found: &[RunningMessage]) -> Table {
-    let mut table = Table::new(["message", "kind", "state", "run time", "attempt", "worker", "progress"]);
+    let mut table = Table::new(["message", "kind", "state", "run time", "attempt", "worker", "progress"])
+        .spare(&["kind", "progress", "state", "attempt", "worker"]);
     for message in found {
         let percent = message.percent.map(|percent| format!("{}%", percent.floor()));
-        let progress: Vec<String> =
-            percent.into_iter().chain(message.note.as_deref().map(truncate)).collect();
+        let progress = |note: Option<String>| {
+            let parts: Vec<String> = percent.clone().into_iter().chain(note).collect();
+            (!parts.is_empty()).then(|| parts.join(" "))
+        };
+        let piped = progress(message.note.as_deref().map(truncate));
         table.row([
             Cell::text(format!("{queue}/{}", message.id)),
             Cell::optional(message.kind.as_deref()),
@@ -32,7 +36,7 @@ fn table(queue: &str, found: &[RunningMessage]) -> Table {
             Cell::text(vtq::brief(Duration::try_from_secs_f64(message.run_time_s).unwrap_or_default())),
             Cell::number(message.attempt),
             Cell::optional(message.worker_id.as_deref()),
-            Cell::optional((!progress.is_empty()).then(|| progress.join(" "))),
+            Cell::optional(progress(message.note.clone())).prose().piped(piped),
         ]);
     }
     table

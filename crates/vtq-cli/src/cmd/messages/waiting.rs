@@ -4,7 +4,7 @@ use vtq::Queue;
 use vtq::admin::WaitCount;
 
 use crate::exit::Exit;
-use crate::output::{Cell, Output, Table, timestamp, wait_reason};
+use crate::output::{Cell, Output, Table, wait_reason};
 use crate::support::per_queue::WithQueue;
 
 pub(super) async fn run(output: Output, queue: &Queue) -> anyhow::Result<Exit> {
@@ -20,13 +20,13 @@ pub(super) async fn run(output: Output, queue: &Queue) -> anyhow::Result<Exit> {
 }
 
 fn table(counts: &[WaitCount]) -> Table {
-    let mut table = Table::new(["wait reason", "kind", "messages", "since"]);
+    let mut table = Table::new(["wait reason", "kind", "messages", "since"]).spare(&["kind", "since"]);
     for count in counts {
         table.row([
             Cell::text(wait_reason(&count.wait_reason, count.step_kind.as_deref(), count.step.as_deref())),
             Cell::optional(count.kind.as_deref()),
             Cell::number(format!("{}{}", if count.is_estimated { "~" } else { "" }, count.messages)),
-            Cell::optional(count.since.map(timestamp)),
+            Cell::time(count.since),
         ]);
     }
     table

@@ -58,6 +58,13 @@ impl From<&KindFigures> for Numbers {
 
 fn new_table(first_head: &'static str) -> Table {
     Table::new([first_head, "done", "failed", "dead", "wait p50", "p95", "p99", "run p50", "p95", "p99"])
+        .label("p95", "wait p95")
+        .label("p99", "wait p99")
+        .label("p95", "run p95")
+        .label("p99", "run p99")
+        .spare(&[
+            "done", "failed", "dead", "run p95", "wait p95", "run p50", "wait p50", "run p99", "wait p99",
+        ])
 }
 
 fn row(name: &str, numbers: Option<Numbers>) -> Vec<Cell> {

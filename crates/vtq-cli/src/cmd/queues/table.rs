@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use vtq::admin::{HealthState, Metrics, QueueHealth, Throughput};
 
-use crate::output::{Cell, Table, Tone, brief};
+use crate::output::{Cell, Table, Tone, age, brief};
 use crate::support::metrics::{EXACT_COUNT_LIMIT, health_cell};
 
 /// A queue, with its statistics for the last minute if they are available.
@@ -25,7 +25,20 @@ pub(super) fn of(queues: &[Row]) -> Table {
     heads.extend(has_exhausted.then_some("exhausted"));
     heads.extend(has_expired.then_some("expired"));
     heads.extend(["dead", "oldest", "done/min", "wait", "run", "last error", "state"]);
-    let mut table = Table::new(heads);
+    let mut table = Table::new(heads).spare(&[
+        "dead",
+        "in flight",
+        "oldest",
+        "retrying",
+        "done/min",
+        "delayed",
+        "waiting",
+        "exhausted",
+        "expired",
+        "run",
+        "wait",
+        "last error",
+    ]);
     for Row { metrics: queue, health, throughput } in queues {
         let estimated = Estimated::of(queue);
         let mut row = vec![
@@ -40,28 +53,19 @@ pub(super) fn of(queues: &[Row]) -> Table {
         row.extend(has_expired.then(|| count(queue.expired, estimated.due)));
         let dead = count(queue.dead, estimated.dead);
         row.push(if queue.dead.is_some_and(|ct| ct > 0) { dead.tone(Tone::Bad) } else { dead });
-        row.push(if queue.ready.is_some() {
-            Cell::optional(queue.oldest_ready_age.map(brief))
-        } else {
-            Cell::text("?")
+        row.push(match (queue.ready, queue.oldest_ready_age) {
+            (None, _) => Cell::text("?"),
+            (_, None) => Cell::text("-").tone(Tone::Faint),
+            (_, Some(oldest)) => Cell::text(brief(oldest)).short(age(oldest)),
         });
         row.extend(done(throughput.as_ref()));
         row.push(Cell::optional(queue.last_error_class.as_deref()));
-        row.push(health_cell(health, queue.paused_until));
+        let state = health_cell(health, queue.paused_until);
+        let has_details =
+            health.state != HealthState::Healthy && (health.detail.is_some() || queue.paused_until.is_some());
+        row.push(if has_details { state.summary(health.label()) } else { state.short(health.label()) });
         table.row(row);
     }
-    // On a narrow terminal, drop the least informative columns first.
-    table.spare("last error");
-    for (head, says_something) in [
-        ("delayed", has(|queue| queue.delayed)),
-        ("retrying", has(|queue| queue.retrying)),
-        ("state", queues.iter().any(|row| row.health.state != HealthState::Healthy)),
-    ] {
-        if !says_something {
-            table.spare(head);
-        }
-    }
-    table.spare("wait");
     table
 }
 

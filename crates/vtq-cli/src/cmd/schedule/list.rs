@@ -3,7 +3,7 @@
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::value::RawValue;
-use vtq::schedule::{RunOutcome, ScheduleInfo, ScheduleOutcome, ScheduleState};
+use vtq::schedule::{RunOutcome, ScheduleInfo, ScheduleOutcome, ScheduleState, readable};
 
 use crate::args::Global;
 use crate::args::schedule::ListArgs;
@@ -30,10 +30,14 @@ struct Payload<'a> {
 }
 
 pub(super) async fn run(global: &Global, output: Output, args: &ListArgs) -> anyhow::Result<Exit> {
-    let schedules = global.connect().await?.schedules_with_outcomes().await?;
-    output.list(schedules.iter().map(|(info, last)| document(info, last, args.payload)), || {
-        table(&schedules)
-    })?;
+    let vtq = global.connect().await?;
+    let schedules = vtq.schedules_with_outcomes().await?;
+    output
+        .with_ages(&vtq)
+        .await
+        .list(schedules.iter().map(|(info, last)| document(info, last, args.payload)), || {
+            table(&schedules)
+        })?;
     if schedules.is_empty() {
         output.advise("there are no schedules. Add one with: vtq schedule add NAME");
         return Ok(Exit::Nothing);
@@ -46,7 +50,8 @@ fn table(schedules: &[(ScheduleInfo, ScheduleOutcome)]) -> Table {
         "schedule", "cron", "zone", "queue", "next run", "last run", "sent", "skipped", "overlaps", "state",
         "reason",
     ];
-    let mut table = Table::new(heads);
+    let mut table = Table::new(heads)
+        .spare(&["cron", "next run", "reason", "queue", "zone", "last run", "skipped", "overlaps", "sent"]);
     for (info, last) in schedules {
         let tone = match info.state {
             ScheduleState::Failing => Tone::Bad,
@@ -56,16 +61,16 @@ fn table(schedules: &[(ScheduleInfo, ScheduleOutcome)]) -> Table {
         };
         table.row([
             Cell::text(&info.name),
-            Cell::text(&info.cron),
+            Cell::text(readable(&info.cron)).piped(Some(info.cron.clone())),
             Cell::text(&info.timezone),
             Cell::text(&info.queue),
-            Cell::optional(info.next_at.map(timestamp)),
-            Cell::optional(info.last_tick_at.map(timestamp)),
+            Cell::time(info.next_at),
+            Cell::time(info.last_tick_at),
             Cell::number(info.sent_total),
             Cell::number(info.skipped_total),
             Cell::number(info.overlap_total),
             Cell::text(info.state).tone(tone),
-            Cell::text(why(info, last)),
+            Cell::text(why(info, last)).prose(),
         ]);
     }
     table

@@ -8,8 +8,9 @@ use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, Tone, timestamp};
 
 pub(super) async fn run(global: &Global, output: Output, args: &RunsArgs) -> anyhow::Result<Exit> {
-    let runs = global.connect().await?.schedule_runs(&args.name, args.limit).await?;
-    output.list(runs.iter(), || table(&runs))?;
+    let vtq = global.connect().await?;
+    let runs = vtq.schedule_runs(&args.name, args.limit).await?;
+    output.with_ages(&vtq).await.list(runs.iter(), || table(&runs))?;
     if runs.is_empty() {
         output.advise(&format!("schedule `{}` has no recorded runs", args.name));
         return Ok(Exit::Nothing);
@@ -18,7 +19,8 @@ pub(super) async fn run(global: &Global, output: Output, args: &RunsArgs) -> any
 }
 
 fn table(runs: &[Run]) -> Table {
-    let mut table = Table::new(["due", "outcome", "runs", "trigger", "message", "ended", "error"]);
+    let mut table = Table::new(["due", "outcome", "runs", "trigger", "message", "ended", "error"])
+        .spare(&["error", "message", "runs", "ended", "trigger"]);
     for run in runs {
         table.row([
             Cell::text(timestamp(run.due_at)),
@@ -26,8 +28,8 @@ fn table(runs: &[Run]) -> Table {
             Cell::number(run.count),
             Cell::text(if run.is_manual { "manual" } else { "schedule" }),
             Cell::optional(run.id.map(|id| format!("{}/{id}", run.queue))),
-            Cell::optional(run.ended_at.map(timestamp)),
-            Cell::text(run.error.as_deref().unwrap_or_default()),
+            Cell::time(run.ended_at),
+            Cell::text(run.error.as_deref().unwrap_or_default()).prose(),
         ]);
     }
     table
