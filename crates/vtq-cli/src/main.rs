@@ -4,6 +4,7 @@
 
 mod args;
 mod cmd;
+mod development;
 mod environment;
 mod exit;
 mod input;
@@ -95,6 +96,9 @@ fn print_usage(usage: &Usage) -> Exit {
 
 async fn run(args: Args) -> Exit {
     let Args { global, command } = args;
+    if let Some(warning) = global.development_warning() {
+        print_error(&warning);
+    }
     let result = cmd::run(&global, command).await;
     // Wait until abandoned statements are cancelled. The server would otherwise still complete them.
     Vtq::all_cancelled().await;

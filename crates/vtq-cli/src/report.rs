@@ -6,6 +6,7 @@ use strsim::osa_distance;
 use vtq::{Error, ErrorKind};
 
 use crate::args::{CHOOSE_ONE, Global, NO_DATABASE};
+use crate::development;
 use crate::output::clean;
 
 /// The timeout for looking up a similar queue name.
@@ -16,6 +17,9 @@ const LOCK_NOT_AVAILABLE: &str = "55P03";
 
 /// The SQLSTATE of a connection to a database that does not exist.
 const UNKNOWN_DATABASE: &str = "3D000";
+
+/// The SQLSTATE of a missing privilege.
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// Formats an error with its causes, and adds a hint if there is one.
 pub(crate) async fn sentence(global: &Global, error: &anyhow::Error) -> String {
@@ -58,8 +62,18 @@ async fn hint(global: &Global, error: &anyhow::Error) -> Option<String> {
             Some("another session holds a lock. Run vtq doctor to identify it".to_owned())
         }
         _ if is_connection_failure(error) && !global.names_a_database() => Some(NO_DATABASE.to_owned()),
+        _ if is_connection_failure(error) => development::hint(&development::storage_of(&global.options().ok()?)?, error),
+        _ if lacks_grant(global, error) => {
+            Some("connect as the queue's owner, or ask the owner to run: vtq grant ROLE --to PURPOSE --queue QUEUE".to_owned())
+        }
         _ => None,
     }
+}
+
+/// Tells whether `vtq grant` may help. It permits no administration, and no rejected connection, which is retryable.
+fn lacks_grant(global: &Global, error: &Error) -> bool {
+    let needs_owner = ["migrate", "import", "grant", "revoke"].contains(&global.command.as_str());
+    error.code() == Some(INSUFFICIENT_PRIVILEGE) && !error.is_retryable() && !needs_owner
 }
 
 /// A local server that was not set up for this user rejects the role (class 28), or lacks the database.

@@ -9,6 +9,7 @@ use clap::{ArgAction, ArgMatches, ValueEnum};
 use vtq::{ConnectOptions, Vtq};
 
 use super::secret::Secret;
+use crate::development;
 use crate::environment::is_set;
 
 /// The hint for an operation that does not support shards.
@@ -65,6 +66,12 @@ pub(crate) struct Global {
     /// `auto`: on a terminal, unless NO_COLOR is set.
     #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
     pub(crate) color: Color,
+    /// The name of the command.
+    #[arg(skip)]
+    pub(crate) command: String,
+    /// Whether the command line names the database, and not the environment.
+    #[arg(skip)]
+    is_database_typed: bool,
 }
 
 /// When to use color.
@@ -82,7 +89,9 @@ impl Global {
     /// Chooses between the options that name databases, and rejects conflicts.
     pub(super) fn choose_databases(&mut self, matches: &ArgMatches) -> Result<(), String> {
         let is_typed = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
-        if matches.subcommand_name() == Some("dev") {
+        self.command = matches.subcommand_name().unwrap_or_default().to_owned();
+        self.is_database_typed = is_typed("database_url") || is_typed("shard_urls");
+        if self.command == "dev" {
             if ["database_url", "shard_urls", "shard"].into_iter().any(is_typed) {
                 return Err(
                     "vtq dev runs its own database: omit --database-url, --shard-urls and --shard".into()
@@ -111,6 +120,23 @@ impl Global {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns a warning if the environment has replaced the database that `vtq dev` gave to this process.
+    pub(crate) fn development_warning(&self) -> Option<String> {
+        if self.is_database_typed || ["dev", "completions", "health"].contains(&self.command.as_str()) {
+            return None;
+        }
+        let (source, options) = match self.shard_urls().first() {
+            Some(url) => ("VTQ_SHARD_URLS", ConnectOptions::from_url(url).and_then(ConnectOptions::with_env)),
+            None if self.has_database_url() => ("DATABASE_URL", self.only_database()),
+            None => ("PGHOST or PGPORT", self.only_database()),
+        };
+        let other = options.ok().filter(development::is_bypassed_by)?.redacted();
+        Some(format!(
+            "warning: {source} names {other}, and not the server of `vtq dev`. If your shell's startup file sets \
+             it, use `vtq dev -- bash --norc`"
+        ))
     }
 
     pub(crate) fn shard_urls(&self) -> Vec<&str> {
@@ -152,9 +178,16 @@ impl Global {
             // The check uses a separate handle, so that its connection is closed afterwards.
             let vtq = self.lazy(identity)?;
             let is_default = !self.names_a_database();
+            let options = self.only_database()?;
+            let storage = development::storage_of(&options);
             tokio::spawn(async move {
                 if is_default && vtq.ping().await.is_err() {
                     tracing::warn!("cannot connect, and {NO_DATABASE}");
+                } else if let Some(storage) = storage
+                    && let Err(error) = vtq.ping().await
+                    && let Some(hint) = development::hint(&storage, &error)
+                {
+                    tracing::warn!("cannot connect: {hint}");
                 }
                 warn_of_other_shards(&vtq).await;
             });

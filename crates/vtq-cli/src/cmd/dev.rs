@@ -3,6 +3,7 @@
 mod command;
 mod database;
 mod foreground;
+mod framework;
 
 use std::path::Path;
 use std::process::{self, Command};
@@ -24,10 +25,7 @@ pub(super) async fn run(output: Output, args: DevArgs) -> anyhow::Result<Exit> {
     if let Some(word) = args.misplaced.first() {
         bail!("unexpected argument `{word}`: a command follows two dashes, as in `vtq dev -- psql`");
     }
-    let project = match &args.project {
-        Some(root) => Project::at(root)?,
-        None => Project::containing(Path::new("."))?,
-    };
+    let project = choose_project(&args)?;
     if args.reset && project.has_data() {
         if !args.yes && !confirm_reset(&project)? {
             output.remark("nothing was deleted");
@@ -37,7 +35,7 @@ pub(super) async fn run(output: Output, args: DevArgs) -> anyhow::Result<Exit> {
     }
     let session = open(output, &project)?;
     // Without its type, the error gets no hint about the database of the other commands.
-    let prepared = database::prepare(&session).await.map_err(|error| report::chain(&error));
+    let prepared = database::prepare(&project, &session).await.map_err(|error| report::chain(&error));
     let Some((program, arguments)) = args.command.split_first() else {
         let served = match prepared {
             Ok(vtq) => foreground::serve(output, &project, &session, &vtq).await,
@@ -50,7 +48,16 @@ pub(super) async fn run(output: Output, args: DevArgs) -> anyhow::Result<Exit> {
     if let Err(error) = prepared {
         tracing::warn!("{error}");
     }
-    command::exec(&session, program, arguments)
+    command::exec(&session, &framework::command_url(&project, &session).await, program, arguments)
+}
+
+fn choose_project(args: &DevArgs) -> anyhow::Result<Project> {
+    if let Some(root) = &args.project {
+        return Ok(Project::at(root)?);
+    }
+    let (package, used) = (Project::containing(Path::new("."))?, Project::used_in(Path::new("."))?);
+    // Without a question that names it, a reset deletes no database above the current package.
+    Ok(if args.yes && !used.root().starts_with(package.root()) { package } else { used })
 }
 
 fn confirm_reset(project: &Project) -> anyhow::Result<bool> {

@@ -235,3 +235,27 @@ async fn interrupted_stream_reports_its_progress() {
     assert!(stderr.contains("interrupted: 2 messages were sent"), "{stderr}");
     drop(stdin);
 }
+
+#[test]
+fn name_of_a_table_leads_to_its_queue() {
+    for args in [
+        &["dlq", "list", "emails_dlq"][..],
+        &["messages", "emails_archive"],
+        &["explain", "emails_attempts/1"],
+    ] {
+        let refusal = run(bare(args)).failed();
+        assert!(refusal.contains("try `emails`") && !refusal.contains("47 bytes"), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn missing_privilege_leads_to_vtq_grant() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    // This built-in role has no privilege on vtq's schema.
+    let url = format!("{}?options=-c%20role%3Dpg_monitor", cli.db.url());
+    let refusal = |args: &[&str]| cli.run(&[args, &["--database-url", &url]].concat()).failed();
+
+    assert!(refusal(&["queues"]).contains("vtq grant ROLE"));
+    assert!(refusal(&["send", "orders", "1"]).contains("vtq grant ROLE"));
+    assert!(!refusal(&["migrate"]).contains("vtq grant"));
+}

@@ -85,3 +85,24 @@ fn dropped_database_is_created_again() {
 
     assert_eq!(machine.sql("SELECT vtq.create_queue('q')"), "t");
 }
+
+#[test]
+fn variable_that_replaces_the_development_database_gets_a_warning() {
+    let machine = Machine::new();
+    let _dev = machine.serve();
+    // This command needs no connection.
+    let warning = |start: &str| {
+        stderr_of(&mut machine.dev(&["--", "sh", "-c", &format!("{start} -q migrate --sql")]), 0)
+    };
+    let other = "postgres://app:S3CRET@127.0.0.1:1/shop";
+
+    for name in ["DATABASE_URL", "VTQ_SHARD_URLS"] {
+        let text = warning(&format!("{name}={other} vtq"));
+        assert!(text.contains(&format!("{name} names postgres://app@127.0.0.1:1/shop")), "{text}");
+    }
+    assert!(warning("DATABASE_URL= PGPORT=1 vtq").contains("PGPORT"));
+    for start in ["vtq", "DATABASE_URL=postgres://localhost/test vtq", &format!("vtq --database-url {other}")]
+    {
+        assert_eq!(warning(start), "");
+    }
+}

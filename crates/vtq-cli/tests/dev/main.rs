@@ -5,6 +5,7 @@
 mod commands;
 mod lifetime;
 mod machine;
+mod programs;
 mod projects;
 mod readme;
 mod webhooks;

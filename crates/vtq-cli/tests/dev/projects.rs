@@ -63,3 +63,78 @@ async fn taken_ports_are_replaced_only_while_they_are_taken() {
     machine.until_stopped().await;
     assert_eq!(machine.sql("SHOW port"), usual);
 }
+
+#[test]
+fn new_manifest_or_repository_changes_no_directorys_database() {
+    let machine = Machine::new();
+    let [shop, backend, web] =
+        ["my shop", "my shop/backend", "my shop/web"].map(|name| machine.directory(name));
+    let port = |directory| stdout_of(machine.psql("SHOW port").current_dir(directory));
+    let own = port(&backend);
+    let record = machine.storage().join("project");
+    assert_eq!(
+        fs::read_to_string(&record).unwrap().trim(),
+        backend.canonicalize().unwrap().to_str().unwrap()
+    );
+
+    machine.directory("my shop/.git");
+    assert_eq!(port(&backend), own);
+    let shared = machine.sql("CREATE TABLE kept AS SELECT 7; SHOW port");
+    fs::write(web.join("package.json"), "").unwrap();
+    assert_ne!(own, shared);
+    assert_eq!([&port(&backend), &port(&web)], [&own, &shared]);
+
+    // Without this file, the data is that of 0.5.0, and each directory gets what that release gave it.
+    fs::remove_file(record).unwrap();
+    assert_eq!(port(&backend), shared);
+    fs::write(backend.join("manage.py"), "").unwrap();
+    assert_eq!(port(&backend), own);
+
+    stdout_of(machine.dev(&["--reset", "--yes", "--", "true"]).current_dir(&web));
+    assert_eq!(stdout_of(machine.psql("TABLE kept").current_dir(&shop)), "7");
+}
+
+#[test]
+fn go_and_rails_get_urls_that_suit_them() {
+    let machine = Machine::new();
+    let _dev = machine.serve();
+    let banner = || Running::start(&mut machine.dev(&[])).line_with("export");
+    let url = || stdout_of(&mut machine.dev(&["--", "printenv", "DATABASE_URL"]));
+    let server = url().strip_suffix("/dev").unwrap().to_owned();
+
+    assert_eq!(stdout_of(&mut machine.dev(&["--", "printenv", "PGSSLMODE"])), "disable");
+    fs::write(machine.directory("my shop").join("go.mod"), "").unwrap();
+    assert!(banner().ends_with("/dev?sslmode=disable'"));
+
+    let configuration = machine.directory("my shop/config").join("database.yml");
+    fs::write(&configuration, "development:\n  database: development\n").unwrap();
+    assert!(banner().ends_with(&server));
+    assert_eq!(url(), server);
+    stdout_of(&mut machine.dev(&["--", "vtq", "queue", "create", "q"]));
+
+    machine.sql("CREATE TABLE schema_migrations AS TABLE vtq.q");
+    assert_eq!(url(), format!("{server}/dev"));
+    assert!(stderr_of(&mut machine.dev(&["--", "true"]), 0).contains("`database: dev`"));
+    fs::write(&configuration, "development:\n  database: 'dev' # vtq\n").unwrap();
+    assert_eq!(url(), server);
+}
+
+#[tokio::test]
+async fn changed_password_and_stopped_server_are_explained() {
+    let machine = Machine::new();
+    let (dev, printed) = machine.serve();
+    let mut queues = machine.command(env!("CARGO_BIN_EXE_vtq"));
+    queues.args(["queues", "--database-url", printed["database_url"].as_str().unwrap()]);
+    let file = machine.storage().join("password");
+
+    machine.sql("ALTER ROLE postgres PASSWORD 'p@ss/word'");
+
+    for error in [stderr_of(&mut queues, 2), stderr_of(&mut machine.dev(&[]), 2)] {
+        assert!(error.contains(file.to_str().unwrap()), "{error}");
+    }
+    fs::write(file, "p@ss/word").unwrap();
+    stdout_of(&mut machine.dev(&["--", "vtq", "queue", "create", "q"]));
+    drop(dev);
+    machine.until_stopped().await;
+    assert!(stderr_of(&mut queues, 2).contains("Start it with `vtq dev`"));
+}

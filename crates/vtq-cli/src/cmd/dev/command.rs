@@ -11,6 +11,7 @@ use anyhow::Context;
 use vtq_dev::Session;
 
 use super::database;
+use crate::development::PORT_VARIABLE;
 use crate::exit::Exit;
 use crate::output::{clean, print_error};
 
@@ -33,7 +34,12 @@ const NOT_FOUND: u8 = 127;
 
 /// Replaces this process with the command, which therefore gets the terminal and each signal exactly as without vtq.
 /// Returns only if the command cannot start.
-pub(super) fn exec(session: &Session, program: &OsStr, arguments: &[OsString]) -> anyhow::Result<Exit> {
+pub(super) fn exec(
+    session: &Session,
+    url: &str,
+    program: &OsStr,
+    arguments: &[OsString],
+) -> anyhow::Result<Exit> {
     let mut command = Command::new(program);
     for (name, _) in env::vars_os() {
         if FOREIGN_VARIABLES.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
@@ -42,8 +48,11 @@ pub(super) fn exec(session: &Session, program: &OsStr, arguments: &[OsString]) -
     }
     let error = command
         .args(arguments)
-        .env("DATABASE_URL", session.url_for(database::NAME))
+        .env("DATABASE_URL", url)
         .envs(session.variables_for(database::NAME))
+        // The server has no TLS, which Go's lib/pq requires by default.
+        .env("PGSSLMODE", "disable")
+        .env(PORT_VARIABLE, session.port().to_string())
         .env("PATH", search_path(session)?)
         .exec();
     print_error(&clean(&format!("cannot run `{}`: {error}", program.display())));
@@ -53,7 +62,8 @@ pub(super) fn exec(session: &Session, program: &OsStr, arguments: &[OsString]) -
 /// Adds the directories of vtq and psql. They come last, because they can contain other programs too.
 fn search_path(session: &Session) -> anyhow::Result<OsString> {
     let inherited = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
-    let mut directories: Vec<PathBuf> = env::split_paths(&inherited).collect();
+    let mut directories = Vec::from_iter(session.newer_clients()?);
+    directories.extend(env::split_paths(&inherited));
     directories.extend(env::current_exe()?.parent().map(PathBuf::from));
     directories.push(session.bin_dir().to_owned());
     env::join_paths(directories).context("cannot add the directories of vtq and psql to PATH")

@@ -7,7 +7,7 @@ use serde_json::json;
 use vtq::Vtq;
 use vtq_dev::{Project, Session};
 
-use super::database;
+use super::{database, framework};
 use crate::args::serve::{PageArgs, Right};
 use crate::interrupt::Interrupt;
 use crate::output::Output;
@@ -32,7 +32,7 @@ pub(super) async fn serve(
     if web.address.port() != session.web_port() {
         output.remark(&format!("port {} was taken, so the web UI has another link", session.web_port()));
     }
-    announce(output, project, &session.url_for(database::NAME), &web.link)?;
+    announce(output, project, session, &web.link)?;
     tokio::select! {
         () = interrupt.requested(1) => Ok(()),
         ended = web.run(std::future::pending()) => ended,
@@ -40,11 +40,12 @@ pub(super) async fn serve(
     }
 }
 
-fn announce(output: Output, project: &Project, url: &str, link: &str) -> anyhow::Result<()> {
+fn announce(output: Output, project: &Project, session: &Session, link: &str) -> anyhow::Result<()> {
+    let (url, instructions) = (session.url_for(database::NAME), framework::instructions(project, session));
     let root = project.root().to_string_lossy();
     let storage = project.storage_dir().to_string_lossy();
     let text = format!(
-        "The development database of {root} is ready.\n\n  export DATABASE_URL={url}\n\n\
+        "The development database of {root} is ready.\n\n{instructions}\n\n\
          Web UI: {link}\nData:   {storage}\n\nPress Ctrl-C to stop. The data is kept."
     );
     output.result(&text, &json!({"database_url": url, "web_url": link, "project": root, "storage": storage}))
