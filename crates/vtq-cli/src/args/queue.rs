@@ -150,8 +150,13 @@ pub(crate) struct OptionArgs {
     #[arg(long, value_name = "QUEUE|none", help_heading = "Dead letters")]
     pub(crate) on_redrive: Option<String>,
     /// With --on-dead or --on-redrive, add the text for a Slack or Discord webhook
+    ///
+    /// The setting stays until you name another queue or pass --no-chat.
     #[arg(long, help_heading = "Dead letters")]
     pub(crate) chat: bool,
+    /// With --on-dead or --on-redrive, turn --chat off
+    #[arg(long, conflicts_with = "chat", help_heading = "Dead letters")]
+    pub(crate) no_chat: bool,
     /// Dead-letter a message after this many deliveries that never started [default: 5]
     #[arg(long, value_name = "N", value_parser = whole::<u16>(1, 32767), help_heading = "Dead letters")]
     pub(crate) max_unstarted: Option<u16>,

@@ -71,9 +71,11 @@ async fn set(global: &Global, output: Output, args: ChangeArgs) -> anyhow::Resul
         return Ok(Exit::Done);
     };
     let queue = vtq.queue(&name)?;
+    let present = queue.options().await?;
     if args.options.backoff.backoff.is_none() {
-        options::complete_backoff(&mut given, &queue.options().await?);
+        options::complete_backoff(&mut given, &present);
     }
+    options::keep_chat(&mut given, &present, &args.options);
     let effective = queue.set(&QueueOptions::from_json(given)).await?;
     output
         .done(&format!("queue `{name}` changed"), &json!({"queue": name.as_str(), "options": effective}))?;

@@ -136,6 +136,29 @@ async fn every_option_reaches_the_queue() {
 }
 
 #[tokio::test]
+async fn chat_text_stays_while_the_queue_of_the_notices_does() {
+    let cli = Cli::with_queues(&["orders", "alerts", "other"]).await;
+    let chat = json!({"queue": "alerts", "chat": true});
+    let rare = json!({"queue": "alerts", "every": 600, "chat": true});
+
+    for (flags, expected) in [
+        ("--on-dead alerts --on-redrive alerts --chat", json!([chat, chat])),
+        ("--on-dead alerts --on-dead-every 10m", json!([rare, chat])),
+        ("--on-dead alerts --on-redrive alerts", json!([chat, chat])),
+        ("--on-dead alerts --no-chat", json!(["alerts", chat])),
+        ("--on-dead alerts --on-redrive other", json!(["alerts", "other"])),
+        ("--on-dead alerts --on-redrive alerts --chat", json!([chat, chat])),
+        ("-o on_dead=alerts --on-redrive none", json!(["alerts", null])),
+    ] {
+        let words: Vec<_> = "queue set orders --json".split(' ').chain(flags.split(' ')).collect();
+        let options = cli.run(&words).json()["options"].take();
+
+        assert_eq!(json!([options["on_dead"], options["on_redrive"]]), expected, "{flags}");
+    }
+    assert!(cli.run(&["queue", "set", "orders", "--no-chat"]).failed().starts_with("--no-chat requires"));
+}
+
+#[tokio::test]
 async fn setting_a_part_of_the_backoff_keeps_the_rest() {
     let cli = Cli::with_queues(&[]).await;
     cli.run(&["queue", "create", "orders", "--backoff", r#"{"kind": "fixed", "base": 7}"#]).done();

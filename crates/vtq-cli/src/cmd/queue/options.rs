@@ -13,8 +13,8 @@ use crate::args::queue::{BackoffArgs, OptionArgs};
 /// Collects the given options under their SQL names. The database validates the values.
 pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
     let limit = |limit: Option<Limit>| limit.map(|Limit(duration)| duration.map_or(Value::Null, seconds));
-    if args.chat && args.on_dead.is_none() && args.on_redrive.is_none() {
-        bail!("--chat requires --on-dead or --on-redrive");
+    if (args.chat || args.no_chat) && args.on_dead.is_none() && args.on_redrive.is_none() {
+        bail!("{} requires --on-dead or --on-redrive", if args.chat { "--chat" } else { "--no-chat" });
     }
     let notice = |queue: &str, every: Option<Value>| match (queue, every, args.chat) {
         ("none", ..) => Value::Null,
@@ -107,6 +107,21 @@ pub(super) fn complete_backoff(given: &mut Map<String, Value>, present: &Map<Str
     };
     for (part, value) in present {
         given.entry(part.clone()).or_insert_with(|| value.clone());
+    }
+}
+
+/// Keeps the chat text of notices whose flag names their present queue. A value of `--option` is taken as it is.
+pub(super) fn keep_chat(given: &mut Map<String, Value>, present: &Map<String, Value>, args: &OptionArgs) {
+    for (option, queue) in [("on_dead", &args.on_dead), ("on_redrive", &args.on_redrive)] {
+        let has_chat = |old: &Value| old["chat"] == true && old["queue"].as_str() == queue.as_deref();
+        if args.no_chat || !present.get(option).is_some_and(has_chat) {
+            continue;
+        }
+        match given.get_mut(option) {
+            Some(new @ Value::Object(_)) => new["chat"] = json!(true),
+            Some(new @ Value::String(_)) => *new = json!({ "queue": queue, "chat": true }),
+            _ => {}
+        }
     }
 }
 
