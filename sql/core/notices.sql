@@ -144,6 +144,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     new_id CONSTANT jsonb := option -> 'new_ids' -> (notice ->> 'msg_id');
+    field text;
     error text;
     content text;
 BEGIN
@@ -156,9 +157,13 @@ BEGIN
     IF option -> 'chat' IS DISTINCT FROM 'true' THEN
         RETURN notice;
     END IF;
+    -- Connection errors often quote a URL with its password, and the chat service receives every key of the notice.
+    FOR field, error IN SELECT n.key, n.value FROM jsonb_each_text(notice) AS n WHERE n.value LIKE '%://%' LOOP
+        error := regexp_replace(error, '(://[^/:[:space:]]*:)[^/[:space:]]+@', E'\\1***@', 'g');
+        error := regexp_replace(error, '([?&;]password=)[^&[:space:]]+', E'\\1***', 'gi');
+        notice := notice || jsonb_build_object(field, error);
+    END LOOP;
     error := concat_ws(': ', notice ->> 'reason', notice ->> 'error_class', notice ->> 'error_message');
-    -- Connection errors often quote a URL with its password, and more people read a channel than a dead letter.
-    error := regexp_replace(error, '(://[^/:@[:space:]]*:)[^/[:space:]]+@', E'\\1***@', 'g');
     error := replace(replace(replace(left(error, 700), '@', '(at)'), '<!', '< !'), '`', chr(39));
     content := concat_ws(chr(10),
         format(

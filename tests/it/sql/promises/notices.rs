@@ -131,6 +131,25 @@ async fn chat_text_mentions_nobody_and_fits_the_limits() {
 
 #[tokio::test]
 #[cfg(feature = "all-tests")]
+async fn no_key_of_a_chat_notice_has_the_password_of_a_url() {
+    let s = with_notices(r#"{"queue": "alerts", "chat": true}"#).await;
+    s.send().await;
+
+    s.run(
+        r#"SELECT vtq.fail('q', msg_id, read_ct, '{
+            "class": "redis://:hunter2@cache smtp://ann@example.com:hunter2@mail",
+            "message": "amqp://app:hunter2@mq/ postgres://db/shop?password=hunter2&user=app"
+        }'::jsonb) FROM vtq.read('q')"#,
+    )
+    .await;
+
+    let notice: String = s.value("SELECT message::text FROM vtq.alerts").await;
+    assert!(!notice.contains("hunter2"), "{notice}");
+    assert!(notice.contains("amqp://app:***@mq/ postgres://db/shop?password=***&user=app"), "{notice}");
+}
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn retried_dead_letter_sends_a_notice_with_its_new_id() {
     let s = with_notices("null").await;
     s.run(
