@@ -25,30 +25,80 @@ SET search_path = pg_catalog
 SET enable_seqscan = off
 SET jit = off
 AS $$
+BEGIN
+    RETURN (SELECT e.explanation FROM vtq._explain_many(queue, ARRAY[msg_id]) AS e);
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.explain(text, bigint)
+    IS 'Explains why a message is not running, and returns its history: SELECT jsonb_pretty(vtq.explain(''orders'', 7)).';
+
+-- vtq._explain_many: vtq.explain for several messages. Planning is most of its cost, so they share the largest statements.
+--   returns  one row for each element of msg_ids, in no order
+--   index, raises   as vtq.explain
+CREATE OR REPLACE FUNCTION vtq._explain_many(queue text, msg_ids bigint[])
+RETURNS TABLE (msg_id bigint, explanation jsonb)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
 DECLARE
-    at timestamptz := clock_timestamp();
-    setting vtq._queue := vtq._setting(queue);
-    breaker record := vtq._explain_breaker(queue);
+    at CONSTANT timestamptz := clock_timestamp();
+    setting CONSTANT vtq._queue := vtq._setting(queue);
+    reasons jsonb;
     m record;
+BEGIN
+    FOR m IN EXECUTE format($sql$
+        SELECT i.wanted_id, q.*
+        FROM unnest($1) AS i (wanted_id)
+        LEFT JOIN LATERAL (
+            SELECT r.*, vtq._deadline(r) AS deadline, vtq._attempt(r) AS attempt, vtq._is_leased(r) AS is_leased,
+                vtq._has_no_delivery_left(r, %1$L, $2) AS is_exhausted, vtq._awaits_turn(r) AS awaits_turn, vtq._due_at(r) AS due_at,
+                CASE WHEN vtq._awaits_turn(r) THEN r.vt ELSE greatest(r.ready_at, r.vt) END AS visible_at,
+                greatest(r.ready_at, nullif(r.vt, 'infinity')) AS next_at,
+                vtq._delivery_state(r) AS delivery_state, vtq._worker_no(r) AS worker_no, vtq._is_interrupted(r) AS is_interrupted,
+                vtq._explain_steps(%1$L, r.msg_id, vtq._step_run(r), CASE WHEN vtq._is_suspended(r, %1$L, $3) THEN r.read_ct END) AS steps,
+                vtq._state(r, %1$L, $2, $3, CASE WHEN vtq._awaits_turn(r) THEN vtq._next_ids(%1$L, ARRAY[r.lane], $3) END) AS state
+            FROM vtq.%1$I AS r
+            WHERE r.msg_id = i.wanted_id
+            OFFSET 0
+        ) AS q ON true
+    $sql$, queue) USING msg_ids, setting.max_attempts::integer, at LOOP
+        IF reasons IS NULL AND m.msg_id IS NOT NULL THEN
+            SELECT jsonb_object_agg(w.msg_id, w.wait_reason) INTO reasons FROM vtq._wait_reasons(setting, msg_ids, at) AS w;
+        END IF;
+        msg_id := m.wanted_id;
+        explanation := vtq._explain_row(setting, m, reasons ->> msg_id::text, at);
+        RETURN NEXT;
+    END LOOP;
+END;
+$$;
+
+-- vtq._explain_row: the result of vtq.explain for one message.
+--   setting  the queue's catalogue row
+--   m        its row in vtq._explain_many, which has only wanted_id if the message is not queued
+--   at       the current time
+CREATE OR REPLACE FUNCTION vtq._explain_row(setting vtq._queue, m record, wait_reason text, at timestamptz)
+RETURNS jsonb
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    queue CONSTANT text := setting.queue;
+    msg_id CONSTANT bigint := m.wanted_id;
+    breaker record := vtq._explain_breaker(queue);
     waits_for_dlq boolean;
-    wait_reason text;
     limited_by text;
     isolation text;
     next_token timestamptz;
     result jsonb := jsonb_build_object('queue', queue, 'msg_id', msg_id);
     history jsonb;
 BEGIN
-    EXECUTE format($sql$
-        SELECT r.*, vtq._deadline(r) AS deadline, vtq._attempt(r) AS attempt, vtq._is_leased(r) AS is_leased,
-            vtq._has_no_delivery_left(r, %1$L, $2) AS is_exhausted, vtq._awaits_turn(r) AS awaits_turn, vtq._due_at(r) AS due_at,
-            CASE WHEN vtq._awaits_turn(r) THEN r.vt ELSE greatest(r.ready_at, r.vt) END AS visible_at,
-            greatest(r.ready_at, nullif(r.vt, 'infinity')) AS next_at,
-            vtq._delivery_state(r) AS delivery_state, vtq._worker_no(r) AS worker_no, vtq._is_interrupted(r) AS is_interrupted,
-            vtq._explain_steps(%1$L, r.msg_id, vtq._step_run(r), CASE WHEN vtq._is_suspended(r, %1$L, $3) THEN r.read_ct END) AS steps,
-            vtq._state(r, %1$L, $2, $3, CASE WHEN vtq._awaits_turn(r) THEN vtq._next_ids(%1$L, ARRAY[r.lane], $3) END) AS state
-        FROM vtq.%1$I AS r
-        WHERE r.msg_id = $1
-    $sql$, queue) INTO m USING msg_id, setting.max_attempts::integer, at;
     SELECT coalesce(jsonb_agg(jsonb_strip_nulls(to_jsonb(a)) ORDER BY a.read_ct), '[]') INTO history
     FROM vtq.attempts(queue, msg_id) AS a;
     IF m.msg_id IS NULL THEN
@@ -59,7 +109,6 @@ BEGIN
         AND (NOT m.is_leased OR history @> jsonb_build_array(jsonb_build_object('read_ct', m.read_ct)))
         AND (coalesce(m.deadline <= at, false) OR m.is_exhausted) AND NOT m.awaits_turn;
     waits_for_dlq := waits_for_dlq AND NOT m.is_interrupted;
-    SELECT w.wait_reason INTO wait_reason FROM vtq._wait_reasons(setting, ARRAY[msg_id], at) AS w;
     IF m.state = 'ready' THEN
         SELECT h.says, h.next_at INTO limited_by, next_token FROM vtq._queue_hold(setting, at) AS h;
         IF wait_reason = 'worker' AND (m.is_suspect OR m.is_leased) THEN
@@ -142,9 +191,6 @@ BEGIN
     RETURN jsonb_strip_nulls(result) || jsonb_build_object('attempts', history);
 END;
 $$;
-
-COMMENT ON FUNCTION vtq.explain(text, bigint)
-    IS 'Explains why a message is not running, and returns its history: SELECT jsonb_pretty(vtq.explain(''orders'', 7)).';
 
 -- vtq._explain_state: a sentence that explains why a queued message is not running.
 --   setting            the queue's catalogue row

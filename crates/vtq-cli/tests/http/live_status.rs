@@ -117,7 +117,7 @@ async fn token_that_is_revoked_during_a_wait_gets_no_message() {
     let site = Site::new().await;
     let token = site.token("reader", &[Scope::Read], None).await;
     site.sql("SELECT vtq.send('orders', '7')").await;
-    let request = waiting(&site, &token, &format!("{MESSAGE}?wait_seconds=60")).await;
+    let request = waiting(&site, &token, &after(&site.get(MESSAGE).await.json(200))).await;
 
     site.vtq.revoke_token("reader").await.unwrap();
     wait_until(LIMIT, "the revocation", async || wait(&site.router, &token, MESSAGE).await.status == 401)
@@ -150,4 +150,32 @@ async fn waiting_requests_take_neither_all_connections_nor_the_slots_of_workers(
     polls.shutdown().await;
     locker.batch_execute("COMMIT").await.unwrap();
     wait(&router, &site.admin, &format!("{MESSAGE}?wait_seconds=0.01")).await.json(200);
+}
+
+/// The real function behind `vtq.explain` is wrapped, to record its calls.
+#[tokio::test]
+async fn waits_of_a_queue_share_their_statements() {
+    let site = Site::new().await;
+    site.sql(
+        "SELECT vtq.send('orders', '7', jsonb_build_object('vtq_kind', n::text)) FROM generate_series(1, 50) AS n;
+        CREATE TABLE public.calls (ids bigint[]);
+        ALTER FUNCTION vtq._explain_many RENAME TO real_explain;
+        CREATE FUNCTION vtq._explain_many(text, bigint[]) RETURNS TABLE (msg_id bigint, explanation jsonb) LANGUAGE sql
+        AS 'INSERT INTO public.calls VALUES ($2); SELECT * FROM vtq.real_explain($1, $2)'",
+    )
+    .await;
+    // Without a token, no request waits for the database before it asks for its message.
+    let poll = |id| {
+        let request = api("GET", &format!("/queues/orders/messages/{id}?wait_seconds=1"), None);
+        call(site.router.clone(), request.body(Body::empty()).unwrap())
+    };
+
+    let replies = (1..=50).map(poll).collect::<JoinSet<_>>().join_all().await;
+
+    for message in replies.iter().map(|reply| reply.json(200)) {
+        assert_eq!(message["kind"].as_str().unwrap().parse().ok(), message["msg_id"].as_i64());
+    }
+    // An unchanged message is explained when its wait begins, and when it ends.
+    let calls = "SELECT max(cardinality(ids)) >= 25 AND sum(cardinality(ids)) <= 100 FROM public.calls";
+    assert_eq!(site.sql(calls).await, "t");
 }

@@ -1,12 +1,12 @@
-//! Notifies the requests that wait for a message to change. One task for each queue checks all watched messages with one
-//! statement, and holds no connection between its checks.
+//! Serves the requests that wait for a message to change. One task for each queue checks and explains their messages
+//! together, and holds no connection between its checks.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tokio::sync::{MutexGuard, watch};
-use tokio::time::{Instant, sleep};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 use vtq::{MessageId, Queue};
 
 use super::long_poll::interval_for;
@@ -15,6 +15,8 @@ use crate::mutex::lock;
 /// A task rests for at least this multiple of the time that its last check took.
 const REST_FACTOR: u32 = 4;
 const MAX_COUNTED_TIME: Duration = Duration::from_millis(500);
+/// The most requests whose messages one statement explains.
+const BATCH_SIZE: usize = 100;
 
 /// The watched messages of one server.
 #[derive(Debug, Default)]
@@ -22,93 +24,111 @@ pub(super) struct Changes {
     queues: Mutex<HashMap<String, Weak<Watched>>>,
 }
 
-/// The watched messages of one queue.
-#[derive(Debug, Default)]
-struct Watched {
-    messages: Mutex<HashMap<MessageId, watch::Sender<Seen>>>,
-    turn: tokio::sync::Mutex<()>,
+/// A handle to the task of one queue. The task ends when the handle is dropped.
+#[derive(Debug)]
+pub(super) struct Watched {
+    requests: mpsc::UnboundedSender<Request>,
+    /// Held by a request that runs a query itself, so that a burst does not occupy the pool.
+    pub(super) turn: tokio::sync::Mutex<()>,
 }
 
-/// What the last check has found.
-#[derive(Debug, PartialEq, Eq)]
-enum Seen {
-    /// No check has run yet.
-    Nothing,
-    /// The check failed. The woken requests get the error from their own queries.
-    Failure,
-    /// `None` for a message that is neither queued nor dead.
-    Fingerprint(Option<String>),
+/// What a check has found about a message.
+pub(super) struct Seen {
+    /// `None` for a message that is neither queued nor dead. It is older than the explanation, so no change is missed.
+    fingerprint: Option<String>,
+    /// The result of `vtq.explain`.
+    pub(super) explanation: String,
 }
 
-/// One request's interest in a message.
-pub(super) struct Subscription {
-    queue: Arc<Watched>,
-    seen: watch::Receiver<Seen>,
+/// When a request gets its reply.
+pub(super) enum When {
+    Now,
+    /// At the first regular check that finds a difference. After a failure, nothing is known, so that is the next one.
+    ChangedFrom(Option<Seen>),
 }
 
-impl Subscription {
-    /// Waits until the message may have changed since the subscription began, or since the last call.
-    pub(super) async fn changed(&mut self) {
-        // A sender is dropped only when it has no receiver.
-        let _ = self.seen.changed().await;
-    }
+struct Request {
+    id: MessageId,
+    when: When,
+    reply: oneshot::Sender<Seen>,
+}
 
-    /// Waits for permission to query. The requests of a queue take turns, so that a burst does not occupy the pool.
-    pub(super) async fn turn(&self) -> MutexGuard<'_, ()> {
-        self.queue.turn.lock().await
+impl Watched {
+    /// Returns a message's status. `None` means that a statement failed.
+    /// The caller then gets the error from its own query.
+    pub(super) async fn see(&self, id: MessageId, when: When) -> Option<Seen> {
+        let (reply, seen) = oneshot::channel();
+        self.requests.send(Request { id, when, reply }).ok()?;
+        seen.await.ok()
     }
 }
 
 impl Changes {
-    pub(super) fn subscribe(self: &Arc<Self>, queue: &Queue, id: MessageId) -> Subscription {
-        let watched = self.watched(queue);
-        let seen = lock(&watched.messages)
-            .entry(id)
-            .or_insert_with(|| watch::Sender::new(Seen::Nothing))
-            .subscribe();
-        Subscription { queue: watched, seen }
-    }
-
-    fn watched(self: &Arc<Self>, queue: &Queue) -> Arc<Watched> {
+    pub(super) fn watch(self: &Arc<Self>, queue: &Queue) -> Arc<Watched> {
         let mut queues = lock(&self.queues);
         if let Some(watched) = queues.get(queue.name().as_str()).and_then(Weak::upgrade) {
             return watched;
         }
-        let watched = Arc::default();
+        let (requests, received) = mpsc::unbounded_channel();
+        let watched = Arc::new(Watched { requests, turn: tokio::sync::Mutex::default() });
         queues.insert(queue.name().to_string(), Arc::downgrade(&watched));
-        tokio::spawn(self.clone().check_while_watched(queue.clone(), Arc::downgrade(&watched)));
+        tokio::spawn(self.clone().serve(queue.clone(), received));
         watched
     }
 
-    async fn check_while_watched(self: Arc<Self>, queue: Queue, watched: Weak<Watched>) {
-        let mut rest = interval_for(1);
-        loop {
-            sleep(rest).await;
-            let Some(watched) = watched.upgrade() else { break };
+    async fn serve(self: Arc<Self>, queue: Queue, mut received: mpsc::UnboundedReceiver<Request>) {
+        let mut requests = Vec::new();
+        let mut next_check = Instant::now() + interval_for(1);
+        while timeout_at(next_check, received.recv_many(&mut requests, BATCH_SIZE)).await != Ok(0) {
+            requests.retain(|request| !request.reply.is_closed());
             let began = Instant::now();
-            watched.check(&queue).await;
-            // A check that has waited for a lock must not delay the next one for long.
-            let cost = began.elapsed().min(MAX_COUNTED_TIME);
-            rest = interval_for(lock(&self.queues).len()).max(cost * REST_FACTOR);
+            let checks_all = began >= next_check;
+            let due =
+                requests.extract_if(.., |request| checks_all || matches!(request.when, When::Now)).collect();
+            let changed = check(&queue, due, &mut requests).await;
+            if checks_all {
+                // A check that has waited for a lock must not delay the next one for long.
+                let cost = began.elapsed().min(MAX_COUNTED_TIME);
+                next_check = Instant::now() + interval_for(lock(&self.queues).len()).max(cost * REST_FACTOR);
+            }
+            explain(&queue, changed).await;
         }
         lock(&self.queues).retain(|_, watched| watched.strong_count() > 0);
     }
 }
 
-impl Watched {
-    async fn check(&self, queue: &Queue) {
-        let ids: Vec<MessageId> = {
-            let mut messages = lock(&self.messages);
-            messages.retain(|_, sender| !sender.is_closed());
-            messages.keys().copied().collect()
-        };
-        let mut found = queue.fingerprints(&ids).await;
-        let messages = lock(&self.messages);
-        for id in ids {
-            let seen = found.as_mut().map_or(Seen::Failure, |found| Seen::Fingerprint(found.remove(&id)));
-            let sender = &messages[&id];
-            if seen == Seen::Failure || *sender.borrow() != seen {
-                sender.send_replace(seen);
+/// Returns the requests that need a reply, with the fingerprints of their messages. The others join `waiting`.
+async fn check(
+    queue: &Queue,
+    due: Vec<Request>,
+    waiting: &mut Vec<Request>,
+) -> Vec<(Request, Option<String>)> {
+    let mut changed = Vec::new();
+    let ids: Vec<_> = due.iter().map(|request| request.id).collect();
+    if ids.is_empty() {
+        return changed;
+    }
+    let Ok(found) = queue.fingerprints(&ids).await else { return changed };
+    for request in due {
+        let fingerprint = found.get(&request.id);
+        match &request.when {
+            When::ChangedFrom(Some(known)) if known.fingerprint.as_ref() == fingerprint => {
+                waiting.push(request)
+            }
+            _ => changed.push((request, fingerprint.cloned())),
+        }
+    }
+    changed
+}
+
+/// Replies to the requests with new explanations of their messages.
+async fn explain(queue: &Queue, mut changed: Vec<(Request, Option<String>)>) {
+    while !changed.is_empty() {
+        let ids: Vec<_> = changed.iter().take(BATCH_SIZE).map(|(request, _)| request.id).collect();
+        let Ok(found) = queue.explanations(&ids).await else { return };
+        for (request, fingerprint) in changed.drain(..ids.len()) {
+            if let Some(explanation) = found.get(&request.id) {
+                let _ = request.reply.send(Seen { fingerprint, explanation: explanation.clone() });
             }
         }
     }

@@ -17,6 +17,7 @@ use utoipa::{IntoParams, ToSchema};
 use vtq::{MessageId, Queue};
 
 use super::authorize::Target;
+use super::changes::When;
 use super::extract::{Json, MessageParam, Path, QueueParam, query};
 use super::long_poll::Slot;
 use super::problem::Problem;
@@ -156,18 +157,25 @@ impl Lookup<'_> {
         slot: &Slot<'_>,
         mut known: Option<String>,
     ) -> Result<Message, Problem> {
-        // The subscription precedes the first query, so that no change falls between them.
-        let mut subscription = api.changes.subscribe(self.queue, self.msg_id);
+        let watched = api.changes.watch(self.queue);
+        let mut seen = watched.see(self.msg_id, When::Now).await;
         loop {
-            let turn = subscription.turn().await;
-            let message = self.status().await?;
+            let turn = watched.turn.lock().await;
+            let message = match &seen {
+                Some(seen) => self.decode(&seen.explanation)?,
+                None => self.status().await?,
+            };
             let has_changed = *known.get_or_insert_with(|| message.version.clone()) != message.version;
             let is_over = slot.stop.is_cancelled() || Instant::now() >= slot.deadline;
             if has_changed || is_over || matches!(message.state.as_str(), "done" | "superseded") {
                 return self.with_contents(message).await;
             }
             drop(turn);
-            let _ = timeout_at(slot.deadline, slot.stop.run_until_cancelled(subscription.changed())).await;
+            let change = watched.see(self.msg_id, When::ChangedFrom(seen));
+            seen = match timeout_at(slot.deadline, slot.stop.run_until_cancelled(change)).await {
+                Ok(Some(changed)) => changed,
+                _ => watched.see(self.msg_id, When::Now).await,
+            };
         }
     }
 
@@ -185,9 +193,13 @@ impl Lookup<'_> {
 
     /// Returns the message without its headers and payload.
     async fn status(&self) -> Result<Message, Problem> {
+        self.decode(self.queue.explain(self.msg_id).await?.get())
+    }
+
+    /// Converts the result of `vtq.explain`.
+    fn decode(&self, explained: &str) -> Result<Message, Problem> {
         let (queue, msg_id, reveal) = (self.queue.name(), self.msg_id, self.reveal);
-        let explained = self.queue.explain(msg_id).await?;
-        let facts: Facts = serde_json::from_str(explained.get()).map_err(|error| {
+        let facts: Facts = serde_json::from_str(explained).map_err(|error| {
             tracing::warn!(
                 "cannot decode the explanation of message {queue}/{msg_id}: {:?}",
                 error.classify()
@@ -235,9 +247,9 @@ impl Lookup<'_> {
             enqueued_at: facts.enqueued_at,
             next_at: facts.next_at,
             attempts: attempts.collect(),
-            explanation: may_read.then_some(facts.why).filter(|_| {
-                reveal.allows_explanation(&serde_json::from_str(explained.get()).unwrap_or_default())
-            }),
+            explanation: may_read
+                .then_some(facts.why)
+                .filter(|_| reveal.allows_explanation(&serde_json::from_str(explained).unwrap_or_default())),
             headers: None,
             payload: None,
         })

@@ -8,21 +8,23 @@ use crate::admin::query::FromRow;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::queue::Queue;
+use crate::shards::key::of_id;
 use crate::shards::merge::listed;
 use crate::sql::call::column;
+use crate::sql::param::Params;
 
-struct Fingerprint {
+struct MessageText {
     id: MessageId,
     text: String,
 }
 
-impl FromRow for Fingerprint {
+impl FromRow for MessageText {
     fn from_row(row: &Row, what: &str) -> Result<Self> {
         Ok(Self { id: column(row, 0, what)?, text: column(row, 1, what)? })
     }
 }
 
-listed!(Fingerprint: |row| row.id);
+listed!(MessageText: |row| row.id);
 
 impl Queue {
     /// Returns a text for each of these messages that is queued or dead. It changes with the message's state, delivery,
@@ -36,7 +38,7 @@ impl Queue {
         let statement = format!(
             r#"
             SELECT m.msg_id, concat_ws(
-                ' ', m.read_ct, m.ready_at, m.vt, m.progress ->> 'reported_at',
+                ' ', m.read_ct, m.ready_at, m.arrives_at, m.vt, m.progress ->> 'reported_at',
                 CASE WHEN w.wait_reason IN ('paused', 'max_in_flight', 'rate', 'breaker_open') THEN 'worker' ELSE w.wait_reason END
             )
             FROM vtq.wait_reasons($1, $2) AS w
@@ -47,8 +49,32 @@ impl Queue {
             FROM vtq."{name}_dlq" AS d
             WHERE d.msg_id = ANY ($2)"#
         );
-        let rows: Vec<Fingerprint> =
+        let rows: Vec<MessageText> =
             self.query("check messages of", &statement, &[&name, &ids]).on_available().await?;
         Ok(rows.into_iter().map(|row| (row.id, row.text)).collect())
+    }
+
+    /// Returns the result of [`explain`](Self::explain) for each of these messages, with one statement for each shard.
+    #[doc(hidden)]
+    pub async fn explanations(&self, ids: &[MessageId]) -> Result<HashMap<MessageId, String>> {
+        let statement = "SELECT msg_id, explanation::text FROM vtq._explain_many($1, $2)";
+        let on_older_schema = "SELECT i.id, vtq.explain($1, i.id)::text FROM unnest($2::bigint[]) AS i (id)";
+        let mut ids = ids.to_vec();
+        ids.sort_unstable();
+        ids.dedup();
+        let shard_ct = self.vtq.shards().len();
+        let mut found = HashMap::new();
+        for ids in ids.chunk_by(|one, next| of_id(*one, shard_ct) == of_id(*next, shard_ct)) {
+            let params: Params<'_> = &[&self.name.as_str(), &ids];
+            let what = "explain messages of";
+            let rows: Vec<MessageText> = match self.query(what, statement, params).on_shard_of(ids[0]).await {
+                Err(error) if error.is_missing_function() => {
+                    self.query(what, on_older_schema, params).on_shard_of(ids[0]).await?
+                }
+                rows => rows?,
+            };
+            found.extend(rows.into_iter().map(|row| (row.id, row.text)));
+        }
+        Ok(found)
     }
 }

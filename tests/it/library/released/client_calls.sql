@@ -84,6 +84,7 @@ SELECT due_in, will_notify FROM vtq._check_quiet(NULL::text[], NULL::text, NULL:
 SELECT is_enabled, has_messages, after_ready_at, after_msg_id FROM vtq._breaker_probe(NULL::text, NULL::text, NULL::interval, NULL::boolean, NULL::interval);
 SELECT key_hash, home FROM vtq._pin_keys(NULL::text[]);
 SELECT msg_id, ending FROM vtq._endings(NULL::text, NULL::bigint[], NULL::integer[]);
+SELECT msg_id, explanation FROM vtq._explain_many(NULL::text, NULL::bigint[]);
 SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys(NULL::text, NULL::bigint[]);
 SELECT msg_id, key, has_lane, key_limit, due_since, earlier_run FROM vtq._describe_deliveries(NULL::text, NULL::bigint[], NULL::boolean);
 SELECT msg_id, outcome, took, error_class, error_message FROM vtq._retry_outcomes(NULL::text, NULL::bigint[]);
