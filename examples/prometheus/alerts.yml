@@ -128,5 +128,5 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "vtq doctor reports the warning {{ $labels.code }}{{ with $labels.queue }} for queue {{ . }}{{ end }}"
+          summary: "vtq doctor reports the warning {{ $labels.code }}{{ with $labels.queue }} for queue {{ . }}{{ end }}{{ with $labels.schedule }} for schedule {{ . }}{{ end }}"
           description: "To see the cause and its fix, run: vtq doctor {{ $labels.queue }}"

@@ -424,9 +424,12 @@ async fn only_missed_and_dead_runs_raise_alerts_and_a_success_ends_them() {
 
     let during = scrape_schedules(&stage).await;
 
-    for code in ["schedule.run_missed", "schedule.run_dead"] {
+    for name in ["missed", "dead"] {
         assert_eq!(
-            during[&format!(r#"vtq_doctor_findings{{code="{code}",severity="warning"}}"#)].parse(),
+            during[&format!(
+                r#"vtq_doctor_findings{{code="schedule.run_{name}",severity="warning",schedule="{name}"}}"#
+            )]
+                .parse(),
             Ok(1.0)
         );
     }
