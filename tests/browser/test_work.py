@@ -139,10 +139,14 @@ def test_schedule_is_paused_run_and_resumed(work, browse):
     page.get_by_label("Pause: digest").click()
     expect(page.get_by_label("Resume: digest")).to_be_enabled()
     assert work.ask(state) == "paused"
+    review(page, "schedules")
     page.get_by_label("Run now: digest").click()
+    expect(page.locator("h1")).to_have_text("digest is paused. Run it once anyway?")
+    assert work.ask("SELECT count(*) FROM vtq.schedule_runs('digest')") == "0"
+    page.get_by_label("Run once: digest").click()
     message = page.inner_text("#notice a")
     assert work.ask(f"SELECT message FROM vtq.show('mailers', {message.split('/')[1]})") == '"digest"'
-    review(page, "schedules")
+    review(page, "schedule")
     page.get_by_label("Resume: digest").click()
     expect(page.get_by_label("Pause: digest")).to_be_enabled()
     assert work.ask(state) != "paused"

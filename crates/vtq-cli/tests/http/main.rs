@@ -29,6 +29,8 @@ mod messages;
 mod overview;
 mod restart;
 #[cfg(feature = "all-tests")]
+mod schedules;
+#[cfg(feature = "all-tests")]
 mod scopes;
 #[cfg(feature = "all-tests")]
 mod serve;

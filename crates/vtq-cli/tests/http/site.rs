@@ -64,6 +64,17 @@ impl Site {
         self.call(api("GET", path, Some(&self.admin)), "").await
     }
 
+    /// Returns a page once it contains `text`. A page omits the results of slow queries at first.
+    pub(crate) async fn page_with(&self, path: &str, text: &str) -> String {
+        let mut page = String::new();
+        vtq_tests::wait_until(LIMIT, text, async || {
+            page = self.call(request("GET", path, Some(&self.admin)), "").await.text;
+            page.contains(text)
+        })
+        .await;
+        page
+    }
+
     pub(crate) async fn post(&self, path: &str, body: impl ToString) -> Reply {
         self.call(api("POST", path, Some(&self.admin)), body.to_string()).await
     }

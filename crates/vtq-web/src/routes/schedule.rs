@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
+use vtq::schedule::ScheduleInfo;
 use vtq::{Error, ErrorKind};
 
 use super::changes::done;
@@ -29,15 +30,20 @@ pub(super) async fn list(
             Err(error) if error.kind() == ErrorKind::ScheduleNotFound => return Err(not_found(name)),
             runs => runs.map_err(needs("read"))?,
         };
-        return Ok(render(&watch, &visitor, &view::schedules::runs::view(name, &runs, &visitor)));
+        let schedule = find(&watch, name, "read").await?;
+        return Ok(render(
+            &watch,
+            &visitor,
+            &view::schedules::runs::view(&schedule, &runs, &params, &visitor),
+        ));
     }
     let schedules = watch.vtq.schedules_with_outcomes().await.map_err(needs("read"))?;
-    let ran = schedules
-        .iter()
-        .map(|(schedule, _)| schedule)
-        .find(|schedule| params.get("ran") == Some(&schedule.name));
-    let sent = ran.zip(params.get("id").and_then(|id| id.parse().ok()));
-    Ok(render(&watch, &visitor, &view::schedules::view(&schedules, sent, &visitor)))
+    Ok(render(&watch, &visitor, &view::schedules::view(&schedules, &params, &visitor)))
+}
+
+async fn find(watch: &Watch, name: &str, grant: &str) -> Result<ScheduleInfo, Rejection> {
+    let schedules = watch.vtq.schedules().await.map_err(needs(grant))?;
+    schedules.into_iter().find(|schedule| schedule.name == name).ok_or_else(|| not_found(name))
 }
 
 fn not_found(name: &str) -> Rejection {
@@ -81,20 +87,18 @@ enum Action {
 pub(super) async fn change(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
+    Query(params): Query<Params>,
     Form(form): Form<ScheduleForm>,
 ) -> Result<Response, Rejection> {
     let (vtq, name) = (&watch.vtq, form.schedule.as_str());
-    let schedules = vtq.schedules().await.map_err(needs("plan"))?;
-    let Some(schedule) = schedules.into_iter().find(|schedule| schedule.name == name) else {
-        return Err(not_found(name));
-    };
+    let schedule = find(&watch, name, "plan").await?;
     let action = match form.action {
         Action::Pause => "schedule_pause",
         Action::Resume => "schedule_resume",
         Action::Run => "schedule_run",
     };
     visitor.access.act(action, &schedule.queue, &[], json!({ "schedule": name })).await?;
-    let mut report = Params::default();
+    let mut report = view::schedules::parts::selection(&params);
     match form.action {
         Action::Pause => {
             _ = vtq.schedule_pause(name, Some(PAUSE_REASON), None).await.map_err(needs("plan"))?

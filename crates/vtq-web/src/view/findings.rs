@@ -9,7 +9,7 @@ use super::error_text::cut;
 use super::{Visitor, act_button, command, health, kinds};
 use crate::access::Field;
 use crate::privileges::Action;
-use crate::search::criteria::{DEAD, Search};
+use crate::search::criteria::{DEAD, Params, Search};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{duration, pluralize};
 
@@ -182,7 +182,10 @@ fn control(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor
             "View the batch",
         ),
         ("message.deferred", _, Some(message)) => link(&format!("/q/{message}"), "View the message"),
-        _ if is_about_schedule(finding) => link("/schedules", "View schedules"),
+        _ if is_about_schedule(finding) => {
+            let name = finding.object.strip_prefix("schedule ").unwrap_or_default();
+            link(&Params::default().with("filter", name).url("/schedules"), "View schedules")
+        }
         // The other fixes need a shell or a database administrator.
         _ => None,
     }

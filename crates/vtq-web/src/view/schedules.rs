@@ -1,95 +1,122 @@
 //! The list of schedules.
 
+pub(crate) mod parts;
 pub(crate) mod runs;
 
 use maud::{Markup, html};
-use vtq::MessageId;
 use vtq::schedule::{ScheduleInfo, ScheduleOutcome, ScheduleState};
 
+use self::parts::{buttons, is_late, next_run, page_of, selection, sent_notice, state};
 use super::{Tab, View, Visitor};
-use crate::privileges::Action;
 use crate::search::criteria::Params;
-use crate::words::{capitalize, duration, number};
+use crate::words::{Clock, capitalize, count, number};
 
-/// `sent` is the schedule that the visitor has just run, and the message that it sent.
-pub(crate) fn view(
-    schedules: &[(ScheduleInfo, ScheduleOutcome)],
-    sent: Option<(&ScheduleInfo, MessageId)>,
-    visitor: &Visitor,
-) -> View {
-    let clock = &visitor.clock;
-    let next = schedules
-        .iter()
-        .map(|(schedule, _)| schedule)
-        .filter(|schedule| schedule.state == ScheduleState::Active)
-        .filter_map(|schedule| schedule.next_at)
-        .min();
-    let all = match schedules.len() {
-        0 => "There are no schedules.".to_owned(),
-        1 => "One schedule.".to_owned(),
-        some => format!("{} schedules.", capitalize(&number(some as u64))),
-    };
-    let title =
-        format!("{all}{}", next.map(|at| format!(" Next run: {}.", clock.when(at))).unwrap_or_default());
+const PAGE_SIZE: usize = 50;
+
+type Row = (ScheduleInfo, ScheduleOutcome);
+
+pub(crate) fn view(schedules: &[Row], params: &Params, visitor: &Visitor) -> View {
+    let title = title(schedules, &visitor.clock);
     let body = html! {
         h1 { (title) }
-        @if let Some((schedule, id)) = sent {
-            @let message = format!("{}/{id}", schedule.queue);
-            div.notice #notice role="status" { p { b { bdi { (schedule.name) } } " sent the message " a.m href=(format!("/q/{message}")) { (message) } "." } }
-        }
+        @for (schedule, _) in schedules { (sent_notice(schedule, params)) }
         @if schedules.is_empty() {
             p.lead { "A schedule sends a message at the times of a cron expression, or at an interval. To add one, run: " (super::command("vtq schedule add nightly --cron '30 2 * * *' --queue reports --message '\"nightly\"'")) }
         } @else {
-            section.first {
-                h2.sr { "Schedules" }
-                table {
-                    thead { tr { th { "Schedule" } th { "Queue" } th { "Cron" } th { "Next run" } th { "Last run" } th { "Last outcome" } th { "State" } @if visitor.rights.may_act { th { span.sr { "Actions" } } } } }
-                    tbody {
-                        @for (schedule, last) in schedules {
-                            tr {
-                                td { a.m href=(Params::default().with("name", &schedule.name).url("/schedules")) { (schedule.name) } }
-                                td { (super::queue_link(&schedule.queue)) }
-                                td { span.m { (schedule.cron) } " " (schedule.timezone) }
-                                td.z[schedule.next_at.is_none()] data-l="next" {
-                                    @match schedule.next_at { Some(at) => { (clock.when(at)) ", in " (duration(clock.until(at))) }, None => "–" }
-                                }
-                                td.z[schedule.last_tick_at.is_none()] data-l="last" { (schedule.last_tick_at.map_or_else(|| "–".to_owned(), |at| clock.when(at))) }
-                                td.z[last.outcome.is_none()] data-l="outcome" {
-                                    @match last.outcome { Some(outcome) => (runs::outcome(outcome)), None => "–" }
-                                }
-                                td.why[schedule.state == ScheduleState::Active && schedule.skip_reason().is_none()] {
-                                    (schedule.state) @if let Some(why) = schedule.error.as_ref().or(schedule.pause_reason.as_ref().filter(|reason| *reason != super::PAUSE_REASON)) { ": " (why) }
-                                    @if let Some(why) = schedule.skip_reason() { ": " (why) }
-                                    @if schedule.skipped_total > 0 { ". Missed runs skipped: " (number(schedule.skipped_total)) }
-                                    @if let Some(at) = schedule.last_overlap_at {
-                                        ". Overlapping runs skipped: " (number(schedule.overlap_total)) ", most recently " (clock.when(at))
-                                    }
-                                }
-                                @if visitor.rights.may_act { td.buttons { (buttons(schedule, visitor)) } }
-                            }
-                        }
-                    }
-                }
-            }
+            (list(&matching(schedules, params, &visitor.clock), params, visitor))
         }
     };
     View { tab: Tab::Schedules, ..View::new(title, body, "vtq schedule list") }
 }
 
-fn buttons(schedule: &ScheduleInfo, visitor: &Visitor) -> Markup {
-    if !visitor.may(Action::Plan, &schedule.queue) {
-        return Markup::default();
+fn title(schedules: &[Row], clock: &Clock) -> String {
+    let all = match schedules.len() {
+        0 => "There are no schedules.".to_owned(),
+        1 => "One schedule.".to_owned(),
+        some => format!("{} schedules.", capitalize(&number(some as u64))),
+    };
+    let active =
+        schedules.iter().map(|(schedule, _)| schedule).filter(|one| one.state == ScheduleState::Active);
+    let next = active.clone().filter_map(|schedule| schedule.next_at).min();
+    match (active.filter(|schedule| is_late(schedule, clock)).count(), next) {
+        (0, None) => all,
+        (0, Some(at)) => format!("{all} Next run: {}.", clock.when(at)),
+        (1, _) => format!("{all} One is late."),
+        (late, _) => format!("{all} {} are late.", capitalize(&number(late as u64))),
     }
-    let keys = [&schedule.unique_key, &schedule.group_key, &schedule.exclusive_key];
-    let send = if keys.iter().any(|key| key.is_some()) { Action::SendWithKey } else { Action::Send };
-    let button = |action: &str, text: &str| {
-        html! { button.btn.quiet name="do" value=(action) aria-label=(format!("{text}: {}", schedule.name)) { (text) } }
+}
+
+fn matching<'a>(schedules: &'a [Row], params: &Params, clock: &Clock) -> Vec<&'a Row> {
+    let part = params.get("filter").unwrap_or_default().trim().to_lowercase();
+    let is_in_state = |(schedule, last): &&Row| match params.get("show") {
+        Some("late") => is_late(schedule, clock),
+        Some("failed") => {
+            schedule.state == ScheduleState::Failing
+                || last.outcome.is_some_and(|outcome| outcome.is_failure())
+        }
+        Some("paused") => schedule.state == ScheduleState::Paused,
+        _ => true,
+    };
+    let has_part =
+        |(schedule, _): &&Row| schedule.name.to_lowercase().contains(&part) || schedule.queue.contains(&part);
+    schedules.iter().filter(is_in_state).filter(has_part).collect()
+}
+
+/// Renders the filter and one page of its matches. A page beyond the end shows the last one.
+fn list(matches: &[&Row], params: &Params, visitor: &Visitor) -> Markup {
+    let last_page = matches.len().div_ceil(PAGE_SIZE).max(1);
+    let page = params.get("page").and_then(|page| page.parse().ok()).unwrap_or(1_usize).clamp(1, last_page);
+    let (start, end) = ((page - 1) * PAGE_SIZE, matches.len().min(page * PAGE_SIZE));
+    let page_url = |page: usize| {
+        let mut params = selection(params);
+        params.0.retain(|(name, _)| name != "page");
+        params.with("page", page).url("/schedules")
     };
     html! {
-        form method="post" action="/schedules" {
-            input type="hidden" name="schedule" value=(schedule.name);
-            @if schedule.state == ScheduleState::Paused { (button("resume", "Resume")) } @else { (button("pause", "Pause")) }
-            @if visitor.may(send, &schedule.queue) { (button("run", "Run now")) }
+        section #schedules {
+            div.heading {
+                h2 {
+                    @if matches.is_empty() { "No schedule matches" }
+                    @else { (count(start as u64 + 1)) " to " (count(end as u64)) " of " (count(matches.len() as u64)) }
+                }
+                form.inline action="/schedules" {
+                    input type="search" name="filter" value=[params.get("filter")] placeholder="Name or queue" aria-label="Name or queue" autocomplete="off" autocapitalize="off";
+                    select name="show" aria-label="Show" {
+                        option value="" { "Any state" }
+                        @for value in ["late", "failed", "paused"] { option value=(value) selected[params.get("show") == Some(value)] { (capitalize(value)) } }
+                    }
+                    button.btn.quiet { "Apply" }
+                }
+            }
+            table {
+                thead { tr { th { "Schedule" } th { "Queue" } th { "Cron" } th { "Next run" } th { "Last run" } th { "Last outcome" } th { "State" } @if visitor.rights.may_act { th { span.sr { "Actions" } } } } }
+                tbody { @for one in &matches[start..end] { (row(one, params, visitor)) } }
+            }
+            @if last_page > 1 {
+                nav.act aria-label="Pages" {
+                    @if page > 1 { a.btn.quiet rel="prev" href=(page_url(page - 1)) { "Previous" } }
+                    @if page < last_page { a.btn.quiet rel="next" href=(page_url(page + 1)) { "Next" } }
+                }
+            }
+        }
+    }
+}
+
+fn row((schedule, last): &Row, params: &Params, visitor: &Visitor) -> Markup {
+    let clock = &visitor.clock;
+    let next = next_run(schedule, clock);
+    html! {
+        tr {
+            td { a.m href=(page_of(schedule).url("/schedules")) { (schedule.name) } }
+            td { (super::queue_link(&schedule.queue)) }
+            td { span.m { (schedule.cron) } " " (schedule.timezone) }
+            td.z[next.is_none()] data-l="next" { (next.as_deref().unwrap_or("–")) }
+            td.z[schedule.last_tick_at.is_none()] data-l="last" { (schedule.last_tick_at.map_or_else(|| "–".to_owned(), |at| clock.when(at))) }
+            td.z[last.outcome.is_none()] data-l="outcome" {
+                @match last.outcome { Some(outcome) => (runs::outcome(outcome)), None => "–" }
+            }
+            td.state.why[schedule.state == ScheduleState::Active && schedule.skip_reason().is_none()] { (state(schedule, clock)) }
+            @if visitor.rights.may_act { td.buttons { (buttons(schedule, params, visitor)) } }
         }
     }
 }

@@ -1,15 +1,29 @@
-//! The recent runs of one schedule.
+//! The page of one schedule, with its recent runs.
 
 use maud::{Markup, html};
-use vtq::schedule::{Run, RunOutcome};
+use vtq::schedule::{Run, RunOutcome, ScheduleInfo};
 
+use super::parts::{buttons, is_confirming, next_run, sent_notice, state};
 use crate::access::Field;
-use crate::view::{Tab, View, Visitor};
+use crate::search::criteria::Params;
+use crate::view::{Tab, View, Visitor, queue_link};
 use crate::words::number;
 
-pub(crate) fn view(name: &str, runs: &[Run], visitor: &Visitor) -> View {
+pub(crate) fn view(schedule: &ScheduleInfo, runs: &[Run], params: &Params, visitor: &Visitor) -> View {
+    let name = &schedule.name;
     let body = html! {
-        h1 { "Runs of " bdi { (name) } }
+        p.crumb { a href="/schedules" { "Schedules" } }
+        h1 {
+            @if is_confirming(schedule, params) { bdi { (name) } " is paused. Run it once anyway?" }
+            @else { "Runs of " bdi { (name) } }
+        }
+        p.lead {
+            "Sends to " (queue_link(&schedule.queue)) " on the schedule " b.m { (schedule.cron) } " (" (schedule.timezone) ")."
+            @if let Some(next) = next_run(schedule, &visitor.clock) { br; "Next run: " (next) }
+            br; "State: " (state(schedule, &visitor.clock))
+        }
+        div.act { (buttons(schedule, params, visitor)) }
+        (sent_notice(schedule, params))
         @if runs.is_empty() {
             p.lead { "This schedule has no recorded runs." }
         } @else {
