@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Callable, Iterator
+from urllib.parse import urljoin
 
 import pytest
 from conftest import Site, on_screen, picture, review, serve
@@ -21,6 +22,13 @@ DELETE FROM vtq._worker WHERE host = 'reports';
 SELECT vtq.send('reports', '1');
 SELECT vtq.schedule_add('digest', '0 6 * * *', 'mailers', '1');
 UPDATE vtq._schedule SET added_at = now() - interval '1 day', due_at = now() - interval '1 h';
+"""
+LONG_SCHEDULES = """
+SELECT vtq.create_queue(repeat('q', 40));
+SELECT vtq.schedule_add('billing.send_monthly_invoices', '30 2 1 * *', 'mailers', '1', timezone => 'America/Los_Angeles');
+SELECT vtq.schedule_add(repeat('x', 100), '0,5,10,15,20,25,30,35 8-18 * * 1-5', repeat('q', 40), '1');
+UPDATE vtq._schedule SET next_at = now() - interval '19 min', last_tick_at = now() - interval '1 day', skipped_ct = 14;
+SELECT vtq.schedule_pause(repeat('x', 100), 'the accounting system is being migrated until the end of the quarter');
 """
 MORE_PROBLEMS = "SELECT vtq.create_queue('tenant_' || n), vtq.send('tenant_' || n, '1') FROM generate_series(1, 9) AS n"
 
@@ -78,6 +86,33 @@ def test_first_queues_are_visible_below_three_problems(busy: Site, browse: Brows
         expect(schedule.locator(".cmd")).to_be_visible()
         expect(page.locator(".lead")).to_be_visible()
         picture(page, "overview-unfolded", full_page=False)
+
+
+def test_chart_labels_do_not_collide_on_a_phone(busy: Site, browse: Browse) -> None:
+    # Times before midnight have their weekday, and are the longest labels.
+    gaps = """axes => axes.flatMap(axis => {
+        const labels = [...axis.children]
+        labels.forEach(label => label.textContent = label.textContent.replace(/.*:.*/, 'Wed 23:50'))
+        const boxes = labels.map(label => label.getBoundingClientRect()).filter(box => box.width)
+        return boxes.slice(1).map((box, index) => box.left - boxes[index].right)
+    })"""
+    with overview(busy, browse, "labels", "") as page:
+        for name, address in [("overview", page.url), ("queue", urljoin(page.url, "/q/mailers"))]:
+            on_screen(page, 360).goto(address)
+            page.wait_for_selector(".times")
+            assert min(page.locator(".times").evaluate_all(gaps)) > 2
+            picture(page, f"labels-{name}")
+
+
+def test_names_of_schedules_stay_on_one_line(busy: Site, browse: Browse) -> None:
+    with overview(busy, browse, "long_names", LONG_SCHEDULES) as page:
+        page.goto(urljoin(page.url, "/schedules"))
+
+        for name in ("billing.send_monthly_invoices", "mailers"):
+            assert page.locator(f"td a:text-is('{name}')").first.evaluate("link => link.offsetHeight") < 30
+        for width in (320, 768, 1100, 1280):
+            picture(on_screen(page, width), f"schedules-long-{width}")
+            assert page.evaluate("document.documentElement.scrollWidth") <= width
 
 
 def test_further_problems_are_folded(busy: Site, browse: Browse) -> None:

@@ -42,8 +42,9 @@ pub(super) fn outcomes(
                 span class=(format!("y y{line}")) { (count(line * step)) }
             }
             svg.times width="100%" height="16" aria-hidden="true" {
-                @for (position, at) in ticks(hour) {
-                    text x=(format!("{position:.2}%")) y="15" text-anchor=(if position < 5.0 { "start" } else { "middle" }) { (clock.when(at)) }
+                // A phone has room for every second label.
+                @for (index, (position, at)) in ticks(hour).into_iter().enumerate() {
+                    text.wide[index % 2 == 0] x=(format!("{position:.2}%")) y="15" text-anchor=(if position < 5.0 { "start" } else { "middle" }) { (clock.when(at)) }
                 }
             }
         }

@@ -163,7 +163,7 @@ impl Chart {
                 @for line in 1..=3 { span class=(format!("y y{line}")) { (self.text(line * spacing)) } }
                 svg.times width="100%" height="16" aria-hidden="true" {
                     @for step in [0, step_ct / 3, 2 * step_ct / 3] {
-                        text x=(format!("{:.1}%", percent(step as u64, step_ct as u64))) y="15" { (visitor.clock.when(self.times[step])) }
+                        text.wide[step > step_ct / 2] x=(format!("{:.1}%", percent(step as u64, step_ct as u64))) y="15" { (visitor.clock.when(self.times[step])) }
                     }
                     text x="100%" y="15" text-anchor="end" { "now" }
                 }

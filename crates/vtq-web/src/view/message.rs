@@ -463,14 +463,15 @@ fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
                 @let is_end = is_dead && number + 1 == attempts.len();
                 @let x = format!("{:.2}%", position(attempt));
                 line.tick.end[is_end] x1=(x) x2=(x) y1="48" y2="82" {}
-                @if number == 0 || position(attempt) - position(&attempts[number - 1]) > 1.5 {
-                    text.t x=(x) y="38" text-anchor=(if number == 0 { "start" } else { "middle" }) { (attempt.attempt) }
+                @let gap = if number == 0 { 100.0 } else { position(attempt) - position(&attempts[number - 1]) };
+                @if gap > 1.5 {
+                    text.t.wide[gap < 6.0] x=(x) y="38" text-anchor=(if number == 0 { "start" } else { "middle" }) { (attempt.attempt) }
                 }
             }
             @for pair in attempts.windows(2) {
                 @let (from, to) = (position(&pair[0]), position(&pair[1]));
                 @if to - from > 7.0 {
-                    text x=(format!("{:.2}%", (from + to) / 2.0)) y="66" text-anchor="middle" {
+                    text.wide[to - from <= 16.0] x=(format!("{:.2}%", (from + to) / 2.0)) y="66" text-anchor="middle" {
                         @if to - from > 16.0 { tspan.wide { "waited " } }
                         (wait(pair))
                     }
