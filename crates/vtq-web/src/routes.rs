@@ -141,15 +141,17 @@ async fn overview(
     Query(selection): Query<Selection>,
 ) -> Result<Response, Rejection> {
     let snapshot = watch.snapshot().await?;
-    let (findings, completions, running) = tokio::join!(
+    let (findings, completions, due_shares, running) = tokio::join!(
         timeout(OVERVIEW_WAIT, watch.findings()),
         timeout(OVERVIEW_WAIT, watch.completions(snapshot.clone())),
+        timeout(OVERVIEW_WAIT, watch.jobs.due_shares(&watch.vtq, snapshot.clone())),
         watch.jobs.running(&watch.vtq, &snapshot)
     );
     let (findings, running) = (findings.ok().and_then(Result::ok), running.as_deref());
     let data = view::now::PageData {
         findings: findings.as_deref().map(Vec::as_slice),
         completions: completions.ok().and_then(Result::ok),
+        due_shares: due_shares.ok().flatten(),
         selection,
         running,
         error: None,

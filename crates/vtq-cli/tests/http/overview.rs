@@ -67,6 +67,56 @@ async fn jobs_behind_a_key_are_waiting_and_not_delayed() {
 }
 
 #[tokio::test]
+async fn keyed_jobs_that_are_not_due_are_delayed() {
+    let site = Site::new().await;
+    // The second queue is large enough to be sampled.
+    site.sql(
+        "SELECT vtq.send('orders', '1', exclusive_key => 'sleeper');
+        SELECT vtq.suspend('orders', msg_id, read_ct, 'rest', 'sleep', '21 days') FROM vtq.read('orders');
+        SELECT vtq.send('orders', '1', group_key => 'g') FROM generate_series(1, 3);
+        SELECT vtq.send('orders', '1', delay => '21 days', group_key => k) FROM unnest('{g,h,NULL}'::text[]) AS k;
+        SELECT vtq.send('orders', '1', delay => '21 days', exclusive_key => 'x');
+        ALTER TABLE vtq.other SET (fillfactor = 10);
+        SELECT vtq.send('other', to_jsonb(repeat('x', 500)), delay => '21 days', group_key => n::text)
+        FROM generate_series(1, 600) AS n",
+    )
+    .await;
+
+    site.page_with("/q/orders", "state=delayed,waiting\">5<").await;
+    let page = site.page_with("/", "state=delayed,waiting\">605<").await;
+
+    let counts = |queue| ["ready", "waiting", "delayed"].map(|state| cell(&page, queue, state));
+    assert_eq!([counts("orders"), counts("other")], [["1", "2", "5"], ["0", "0", "600"]]);
+    assert!(page.contains("/search?wait_reason=key\">2<"), "{page}");
+}
+
+#[tokio::test]
+async fn only_a_failing_queue_gets_the_advice_to_pause() {
+    let site = Site::new().await;
+    let send = "SELECT vtq.send('orders', '1', max_attempts => 2) FROM generate_series(1, 100)";
+    let fail = |qty| {
+        format!(
+            "SELECT vtq.fail('orders', msg_id, read_ct, '{{}}', '1 h') FROM vtq.read('orders', qty => {qty})"
+        )
+    };
+    let ack = "SELECT vtq.ack_one('orders', msg_id, read_ct) FROM vtq.read('orders', qty => 100)";
+
+    site.sql(&format!("{send}; {}; {ack}", fail(12))).await;
+    let page = see(&site.vtq, "/").await;
+    assert!(page.contains("more failures than usual"), "{page}");
+    assert!(!page.contains("Pause the queue") && !page.contains("vtq pause"), "{page}");
+
+    site.sql(&format!("SELECT vtq.run_now('orders', n) FROM generate_series(1, 12) AS n; {ack}")).await;
+    assert!(!see(&site.vtq, "/").await.contains("more failures than usual"));
+
+    site.sql(&format!("SELECT vtq.send('orders', '1', max_attempts => 1); {}", fail(1))).await;
+    assert!(!site.page_with("/q/orders/dead", "Still failing").await.contains("Pause the queue"));
+
+    site.sql(&format!("{send}; {send}; {}", fail(200))).await;
+    assert!(see(&site.vtq, "/").await.contains("vtq pause orders"));
+}
+
+#[tokio::test]
 async fn headline_does_not_reassure_above_a_warning() {
     let site = Site::new().await;
     site.sql(

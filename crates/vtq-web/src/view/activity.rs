@@ -59,6 +59,8 @@ fn totals(snapshot: &Snapshot, rows: &[Row<'_>], failed: u64) -> Markup {
         let sum = rows.iter().filter_map(|row| number(&row.queue.metrics)).reduce(u64::saturating_add);
         linked_total(label, sum, tone, &Search::new(None, Some(state)).url())
     };
+    let [waiting, delayed] = super::waiting::filters(rows.iter().map(|row| row.not_due).sum())
+        .map(|filter| format!("/search?{filter}"));
     html! {
         dl #totals {
             div.hourly {
@@ -71,8 +73,8 @@ fn totals(snapshot: &Snapshot, rows: &[Row<'_>], failed: u64) -> Markup {
             }
             (in_state("Ready", "ready", "", |metrics| metrics.ready))
             (in_state("In flight", "in_flight", "", |metrics| metrics.in_flight))
-            (in_state("Waiting", "waiting", "", |metrics| metrics.waiting))
-            (in_state("Delayed", "delayed", "", |metrics| metrics.delayed))
+            (linked_total("Waiting", rows.iter().filter_map(Row::waiting).reduce(u64::saturating_add), "", &waiting))
+            (linked_total("Delayed", rows.iter().filter_map(Row::delayed).reduce(u64::saturating_add), "", &delayed))
             (in_state("Retrying", "retrying", "retry", |metrics| metrics.retrying))
             (in_state("Dead", DEAD, "dead", |metrics| metrics.dead))
             (linked_total("Workers", Some(workers as u64), "", "/workers"))

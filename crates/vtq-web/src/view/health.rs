@@ -74,6 +74,13 @@ pub(super) fn error_class(queue: &QueueSnapshot) -> Option<&str> {
     queue.health.last_error_class.as_deref().filter(|_| is_failing)
 }
 
+/// Returns whether to advise a pause. It would also stop the jobs that succeed, so the whole queue must be failing.
+pub(super) fn advises_pause(queue: &QueueSnapshot) -> bool {
+    matches!(queue.health.state, HealthState::Failing | HealthState::BreakerOpen)
+        && queue.health.failing_kinds.is_empty()
+        && !queue.metrics.is_paused
+}
+
 /// Returns the cause of a problem and the last error as sentences. It is empty if the queue has no problem.
 pub(super) fn explanation(health: &QueueHealth, visitor: &Visitor) -> Markup {
     html! {

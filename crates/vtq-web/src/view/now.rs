@@ -9,6 +9,7 @@ use super::error_text::{class_prefix, with_class, with_errors};
 use super::queue_list::{self, Row, Selection, urgency};
 use super::{View, Visitor, activity, command, findings, health, kinds, running};
 use crate::watch::completions::Completions;
+use crate::watch::delayed::{DueShares, not_due};
 use crate::watch::outage::{HOUR, Outage};
 use crate::watch::{QueueSnapshot, Snapshot};
 use crate::words::{count, duration, pluralize};
@@ -19,6 +20,7 @@ pub(crate) struct PageData<'a> {
     /// `None` if they are unknown.
     pub(crate) findings: Option<&'a [Diagnosis]>,
     pub(crate) completions: Option<Arc<Completions>>,
+    pub(crate) due_shares: Option<Arc<DueShares>>,
     pub(crate) selection: Selection,
     pub(crate) running: Option<&'a crate::watch::jobs::Running>,
     /// Why the database is unavailable.
@@ -48,9 +50,10 @@ impl<'a> Headline<'a> {
         let worst = |goes_on: bool| {
             outages()
                 .filter(|(_, outage)| outage.to.is_none() == goes_on && (goes_on || outage.left > 0))
-                // The failed jobs of this kind have all succeeded, or an operator has removed them.
+                // The failed jobs have all succeeded, or an operator has removed them.
                 .filter(|(queue, outage)| {
-                    outage.kind.is_none() || outage.left > 0 || queue.metrics.retrying != Some(0)
+                    let has_dead = outage.left > 0 || (outage.kind.is_none() && outage.died > 0);
+                    has_dead || queue.metrics.retrying != Some(0)
                 })
                 .max_by_key(|(_, outage)| outage.died)
         };
@@ -88,6 +91,7 @@ impl<'a> Headline<'a> {
     /// Returns the CSS class that shows how urgent the headline is.
     fn tone(&self) -> &'static str {
         match self {
+            Self::Spike(_, outage) if outage.died == 0 => "pending",
             Self::Away | Self::Unhealthy(_) | Self::Spike(..) => "urgent",
             Self::Failed(..) | Self::Dead(..) | Self::Issues(_) => "pending",
             Self::NoQueue | Self::Well => "well",
@@ -134,7 +138,12 @@ pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) 
     };
     let (title, head, act) = describe(&headline, snapshot, data, visitor);
     let (queue, outage) = headline.queue().unzip();
-    let row = |queue| Row { queue, completed: data.completions.as_ref().and_then(|all| all.of(queue)) };
+    let due_share = |queue: &QueueSnapshot| data.due_shares.as_ref()?.get(queue.name()).copied();
+    let row = |queue| Row {
+        queue,
+        completed: data.completions.as_ref().and_then(|all| all.of(queue)),
+        not_due: not_due(&queue.metrics, due_share(queue)),
+    };
     let rows: Vec<_> = snapshot.queues.iter().map(row).collect();
     let body = html! {
         div #status class=(headline.tone()) {
@@ -173,10 +182,10 @@ fn describe(
         if let Some(kind) = failing_kind(queue) {
             return kinds::actions(queue, kind);
         }
-        let is_paused = queue.metrics.is_paused;
+        let advises_pause = health::advises_pause(queue);
         html! {
-            @if !is_paused { (super::pause_button(queue.name(), true, visitor)) }
-            @if queue.metrics.dead > Some(0) { (to_the_dead(queue, "View dead letters", is_paused)) }
+            @if advises_pause { (super::pause_button(queue.name(), true, visitor)) }
+            @if queue.metrics.dead > Some(0) { (to_the_dead(queue, "View dead letters", !advises_pause)) }
             @if queue.metrics.retrying > Some(0) { a.btn.quiet href=(format!("/q/{}/messages?state=retrying", queue.name())) { "View retrying messages" } }
         }
     };
@@ -251,7 +260,6 @@ fn describe(
                 (advice(&html! {
                     (impact(queue, outage, visitor))
                     @if queue.metrics.is_paused { "The queue is paused, so the remaining messages are waiting." }
-                    @else if kind.is_empty() { "Pause the queue to stop further failures." }
                 }))
             };
             let title = format!("{kind}{} has had more failures than usual {since}.", queue.name());

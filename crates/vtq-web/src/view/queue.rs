@@ -10,6 +10,7 @@ use vtq::admin::{Act, ShardDifference};
 use super::history::{self, Selection};
 use super::{View, Visitor, error_text, health, kinds, workers};
 use crate::privileges::Action;
+use crate::watch::delayed::{due_share, not_due};
 use crate::watch::history::History;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
 use crate::words::{capitalize, count, duration, number, pluralize};
@@ -55,7 +56,7 @@ pub(crate) fn view(
             a.btn.quiet href=(format!("/q/{name}/messages")) { "Search messages" }
             a.btn.quiet href=(format!("/q/{name}/keys")) { "View keys in use" }
         }
-        (flow(queue))
+        (flow(queue, not_due(metrics, data.jobs.waiting.as_ref().and_then(|counts| due_share(counts)))))
         @if let Some(counts) = &data.jobs.waiting { (super::waiting::section(name, counts, visitor)) }
         (super::backlog::section(name, data.jobs.backlog.as_deref(), visitor))
         (super::running::of_queue(name, data.jobs.running.as_deref(), visitor))
@@ -144,14 +145,17 @@ fn describe_act(act: &Act) -> String {
 }
 
 /// Draws the state diagram with a count for each state. The counts link to the messages.
-fn flow(queue: &QueueSnapshot) -> Markup {
+fn flow(queue: &QueueSnapshot, not_due: u64) -> Markup {
     let metrics = &queue.metrics;
     let shown = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), count);
     let done = queue.done_last_minute();
     let queue_name = queue.name();
+    let [waiting, delayed] = super::waiting::filters(not_due);
     let node = |class: &str, number: Option<u64>, name: &str, state: &str| {
         let path = match state {
             "dead" => format!("/q/{queue_name}/dead"),
+            "waiting" => format!("/q/{queue_name}/messages?{waiting}"),
+            "delayed" => format!("/q/{queue_name}/messages?{delayed}"),
             _ => format!("/q/{queue_name}/messages?state={state}"),
         };
         html! {
@@ -164,8 +168,8 @@ fn flow(queue: &QueueSnapshot) -> Markup {
     html! {
         div.flow #flow {
             dl {
-                (node("later", metrics.delayed, "delayed", "delayed"))
-                @if metrics.waiting > Some(0) { (node("keyed", metrics.waiting, "waiting for a key", "waiting")) }
+                (node("later", metrics.delayed.map(|number| number + not_due), "delayed", "delayed"))
+                @if metrics.waiting > Some(not_due) { (node("keyed", metrics.waiting.map(|number| number - not_due), "waiting for a key", "waiting")) }
                 (node("ready", metrics.ready, "ready", "ready"))
                 (node("flight", metrics.in_flight, "in flight", "in_flight"))
                 (node("done", done, "done, last minute", "done"))

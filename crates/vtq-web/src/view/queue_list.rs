@@ -27,9 +27,19 @@ pub(crate) struct Selection {
 pub(super) struct Row<'a> {
     pub(super) queue: &'a QueueSnapshot,
     pub(super) completed: Option<Completed>,
+    /// The messages in the state `waiting` that are not due yet. They are shown as delayed.
+    pub(super) not_due: u64,
 }
 
 impl Row<'_> {
+    pub(super) fn waiting(&self) -> Option<u64> {
+        Some(self.queue.metrics.waiting? - self.not_due)
+    }
+
+    pub(super) fn delayed(&self) -> Option<u64> {
+        Some(self.queue.metrics.delayed? + self.not_due)
+    }
+
     fn done(&self) -> Option<u64> {
         self.completed.as_ref().map(Completed::total)
     }
@@ -49,8 +59,8 @@ const SUBSETS: [Choice<bool>; 4] = [
 const COLUMNS: [Choice<Option<u64>>; 8] = [
     ("ready", "Ready", |row| row.queue.metrics.ready),
     ("in_flight", "In flight", |row| row.queue.metrics.in_flight),
-    ("waiting", "Waiting", |row| row.queue.metrics.waiting),
-    ("delayed", "Delayed", |row| row.queue.metrics.delayed),
+    ("waiting", "Waiting", |row| row.waiting()),
+    ("delayed", "Delayed", |row| row.delayed()),
     ("retrying", "Retrying", |row| row.queue.metrics.retrying),
     ("dead", "Dead", |row| row.queue.metrics.dead),
     ("oldest", "Oldest ready", |row| row.queue.metrics.oldest_ready_age?.as_millis().try_into().ok()),
@@ -156,7 +166,7 @@ fn form(selection: &Selection) -> Markup {
 }
 
 fn row(row: &Row<'_>, visitor: &Visitor) -> Markup {
-    let Row { queue, completed } = row;
+    let Row { queue, completed, .. } = row;
     let is_estimated = completed.as_ref().is_some_and(|completed| completed.is_estimated);
     let minutes = completed.as_ref().map_or(&[0; HOUR], |completed| &completed.minutes);
     let metrics = &queue.metrics;
@@ -166,8 +176,8 @@ fn row(row: &Row<'_>, visitor: &Visitor) -> Markup {
             td { (super::queue_link(queue.name())) }
             (cell(metrics.ready, "ready", None))
             (cell(metrics.in_flight, "in flight", None))
-            (cell(metrics.waiting, "waiting", None))
-            (cell(metrics.delayed, "delayed", None))
+            (cell(row.waiting(), "waiting", None))
+            (cell(row.delayed(), "delayed", None))
             (cell(metrics.retrying, "retrying", Some("retry")))
             (cell(metrics.dead, "dead", Some("dead")))
             td.n.z[age.is_none()] data-l="oldest ready" { (age.as_deref().unwrap_or("–")) }

@@ -27,7 +27,17 @@ pub(super) fn state(
 ) -> Markup {
     match reason.filter(|reason| is_news(reason)) {
         Some(reason) => html! { (words(reason, step_kind)) (step_name(step)) },
+        None if reason == Some("delayed") => html! { "delayed" },
         None => html! { (state_name(state)) },
+    }
+}
+
+/// Returns the query strings that list the waiting and the delayed messages. `not_due` is the number of delayed ones
+/// that have the state `waiting`.
+pub(super) fn filters(not_due: u64) -> [&'static str; 2] {
+    match not_due {
+        0 => ["state=waiting", "state=delayed"],
+        _ => ["wait_reason=key", "state=delayed,waiting"],
     }
 }
 

@@ -7,6 +7,7 @@ use vtq::admin::{Backlog, MessageFilter, RunningMessage, WaitCount};
 use vtq::{Queue, Vtq};
 
 use super::cache::Cached;
+use super::delayed::{self, DueShares};
 use super::snapshot::{QueueSnapshot, Snapshot};
 use crate::mutex::lock;
 use crate::query_error::QueryError;
@@ -35,12 +36,13 @@ type QueueCaches = (Cached<Running>, Cached<Backlog>, Cached<Vec<WaitCount>>);
 #[derive(Debug)]
 pub(crate) struct Jobs {
     all_running: Cached<Running>,
+    due_shares: Cached<DueShares>,
     by_queue: Mutex<HashMap<String, QueueCaches>>,
 }
 
 impl Default for Jobs {
     fn default() -> Self {
-        Self { all_running: Cached::brief(), by_queue: Mutex::default() }
+        Self { all_running: Cached::brief(), due_shares: Cached::default(), by_queue: Mutex::default() }
     }
 }
 
@@ -53,6 +55,11 @@ impl Jobs {
             return None;
         }
         self.all_running.get_soon(longest_running(queues)).await.ok().flatten()
+    }
+
+    /// Returns the share of due messages in each queue that has waiting ones.
+    pub(crate) async fn due_shares(&self, vtq: &Vtq, snapshot: Arc<Snapshot>) -> Option<Arc<DueShares>> {
+        self.due_shares.get(delayed::fetch(vtq.clone(), snapshot)).await.ok()
     }
 
     pub(crate) async fn of_queue(&self, queue: &Queue, snapshot: &QueueSnapshot) -> QueueJobs {
@@ -86,6 +93,7 @@ impl Jobs {
 
     pub(super) fn invalidate(&self) {
         self.all_running.discard();
+        self.due_shares.invalidate();
         lock(&self.by_queue).clear();
     }
 }

@@ -2,6 +2,7 @@
 
 mod cache;
 pub(crate) mod completions;
+pub(crate) mod delayed;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod outage;

@@ -220,7 +220,10 @@ fn verdict(
             let ago = duration(clock.since(cause.last_dead_at));
             let advice = match data.queue.metrics.is_paused {
                 true => "The queue is paused.",
-                false => "Pause the queue to stop further failures.",
+                false if super::health::advises_pause(data.queue) => {
+                    "Pause the queue to stop further failures."
+                }
+                false => "Fix the cause before you retry.",
             };
             ("Still failing", format!("The latest message was dead-lettered {ago} ago. {advice}"))
         }
