@@ -73,10 +73,7 @@ BEGIN
     IF act = 0 THEN
         act := vtq._new_operation_id();
     END IF;
-    PERFORM vtq._save_for_undo(queue, 'cancel', batch.msg_ids, act, filter);
-    cancelled := vtq._cancel(queue, batch.msg_ids);
-    PERFORM vtq._cancel_children(queue, batch.msg_ids, act);
-    PERFORM vtq._sweep_batches(queue) WHERE cancelled > 0;
+    cancelled := vtq._cancel_locked(queue, batch.msg_ids, act, filter);
     locked := cardinality(batch.locked_ids);
     last_msg_id := batch.last_msg_id;
 END;
@@ -197,6 +194,27 @@ BEGIN
         query := format('SELECT ARRAY(%s AND m.msg_id <> ALL ($9))', matching_sql);
         SELECT r.ids INTO locked_ids FROM vtq._query_filtered(query, filter, criteria, NULL, msg_ids) AS r (ids bigint[]);
     END IF;
+END;
+$$;
+
+-- vtq._cancel_locked: cancels messages that the caller has locked, together with their child jobs.
+--   act      the operation ID, which must not be 0; null: keep no undo data
+--   filter   the filter that selected them
+--   returns  how many of msg_ids were removed
+--   writes   as vtq.cancel_all
+CREATE OR REPLACE FUNCTION vtq._cancel_locked(queue text, msg_ids bigint[], act bigint, filter jsonb)
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    cancelled_ct bigint;
+BEGIN
+    PERFORM vtq._save_for_undo(queue, 'cancel', msg_ids, act, filter);
+    cancelled_ct := vtq._cancel(queue, msg_ids);
+    PERFORM vtq._cancel_children(queue, msg_ids, act);
+    PERFORM vtq._sweep_batches(queue) WHERE cancelled_ct > 0;
+    RETURN cancelled_ct;
 END;
 $$;
 

@@ -228,3 +228,29 @@ BEGIN
     ON CONFLICT DO NOTHING;
 END;
 $$;
+
+-- vtq._record_old_result_errors: gives the results that a release before 0.6.0 has stored the errors of their dead letters.
+--   writes   vtq._result
+CREATE OR REPLACE FUNCTION vtq._record_old_result_errors(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    id bigint;
+BEGIN
+    IF vtq._is_subscriber(NULL) THEN
+        RETURN;
+    END IF;
+    FOR id IN
+        SELECT r.msg_id FROM vtq._writable_result AS r
+        WHERE r.queue = queue AND r.state = 'dead' AND r.last_error IS NULL AND vtq._is_requested(r.keep)
+        FOR NO KEY UPDATE SKIP LOCKED
+    LOOP
+        UPDATE vtq._writable_result AS r SET last_error = vtq._dead_letter_error(queue, id) WHERE r.queue = queue AND r.msg_id = id;
+    END LOOP;
+END;
+$$;

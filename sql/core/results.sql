@@ -344,7 +344,8 @@ BEGIN
     WITH ended AS (
         UPDATE vtq._writable_result AS r
         SET expires_at = at + r.keep, ended_at = at, result = NULL,
-            state = CASE WHEN causes ? r.msg_id::text THEN 'dead' ELSE new_state END, error = coalesce(causes ->> r.msg_id::text, sentence)
+            state = CASE WHEN causes ? r.msg_id::text THEN 'dead' ELSE new_state END, error = coalesce(causes ->> r.msg_id::text, sentence),
+            last_error = CASE WHEN causes ? r.msg_id::text THEN vtq._dead_letter_error(r.queue, r.msg_id) END
         WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) AND r.msg_id BETWEEN first_id AND last_id
             AND (r.state = 'dead' AND new_state = 'purged') IS NOT TRUE
         RETURNING r.msg_id, r.watched_until
@@ -353,6 +354,40 @@ BEGIN
     IF watched_ids IS NOT NULL THEN
         PERFORM vtq._notify_waiters(queue, watched_ids);
     END IF;
+END;
+$$;
+
+-- vtq._dead_letter_error: the last_error of a result; null if its message is not a dead letter.
+--   index    primary keys
+-- A dead letter has only the beginning of a long message, and the attempt that it names has the rest.
+CREATE OR REPLACE FUNCTION vtq._dead_letter_error(queue text, msg_id bigint)
+RETURNS jsonb
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    letter jsonb;
+    whole_message text;
+BEGIN
+    EXECUTE format('SELECT d.headers -> ''vtq_dead_letter'' FROM vtq.%I AS d WHERE d.msg_id = $1', queue || '_dlq')
+    INTO letter USING msg_id;
+    IF letter IS NULL THEN
+        RETURN NULL;
+    END IF;
+    IF length(letter ->> 'error_message') >= 1000 AND has_table_privilege(to_regclass(format('vtq.%I', queue || '_attempts')), 'SELECT') THEN
+        EXECUTE format(
+            'SELECT a.error_message FROM vtq.%I AS a WHERE a.msg_id = $1 AND vtq._iso(a.ended_at) = $2 ORDER BY a.read_ct DESC',
+            queue || '_attempts'
+        ) INTO whole_message USING msg_id, letter ->> 'error_recorded_at';
+    END IF;
+    RETURN jsonb_build_object(
+        'error_class', letter ->> 'error_class',
+        'error_code', letter ->> 'error_code',
+        'error_message', coalesce(whole_message, letter ->> 'error_message')
+    );
 END;
 $$;
 

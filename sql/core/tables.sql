@@ -56,6 +56,8 @@ BEGIN
             crash_ct integer,
             has_crashed_alone boolean,
             stopped_read_ct integer,
+            backend_pid integer,
+            backend_read_ct integer,
             CONSTRAINT %3$I PRIMARY KEY (msg_id)
         )
         WITH (
@@ -101,6 +103,8 @@ BEGIN
         COMMENT ON COLUMN vtq.%1$I.crash_ct IS 'How many handler processes have crashed while they ran this message. Usually null.';
         COMMENT ON COLUMN vtq.%1$I.has_crashed_alone IS 'True if the message has crashed an extra process, or is known to have blocked one; otherwise null.';
         COMMENT ON COLUMN vtq.%1$I.stopped_read_ct IS 'The last delivery whose worker command was asked to stop. Usually null.';
+        COMMENT ON COLUMN vtq.%1$I.backend_pid IS 'The server process of a worker that sends no heartbeat during a job. Usually null.';
+        COMMENT ON COLUMN vtq.%1$I.backend_read_ct IS 'The delivery to which backend_pid applies.';
         COMMENT ON INDEX vtq.%4$I IS 'The order in which messages are read.'
     $sql$,
         queue,

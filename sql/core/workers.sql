@@ -12,8 +12,8 @@ AS $$
 $$;
 
 -- vtq._worker_silence: vtq._silence for one worker. An idle worker with a long poll interval sends a heartbeat only
--- when it polls, so that interval is added. A Laravel worker sends none during a job, and stores the job's lease in
--- poll_interval. That applies only while its session exists. Behind a pooler, its session is unknown and its pid is 0.
+-- when it polls, so that interval is added. A worker that sends none during a job has the job's lease, unless its backend
+-- has ended: see vtq._record_presence. Its last heartbeat can be 10 s older than that lease.
 --   worker_id   its row in vtq._worker
 --   index       primary key of vtq._worker
 CREATE OR REPLACE FUNCTION vtq._worker_silence(worker_id text)
@@ -22,16 +22,15 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT vtq._silence() + coalesce(
-        (
-            SELECT w.poll_interval FROM vtq._worker AS w
-            WHERE w.worker_id = $1 AND w.poll_interval > '0' AND CASE
-                WHEN w.version = 'SQL' THEN w.pid = 0 OR EXISTS (SELECT FROM pg_stat_get_activity(w.pid))
-                ELSE w.in_flight = 0
-            END
-        ),
-        '0'
-    )
+    SELECT greatest(vtq._silence(), (
+        SELECT CASE
+            WHEN w.version <> 'SQL' THEN CASE WHEN w.in_flight = 0 THEN vtq._silence() + w.poll_interval END
+            WHEN w.lease_duration IS NULL THEN vtq._silence() + vtq._old_lease_silence(w.poll_interval, w.pid)
+            WHEN w.backend_pid IS NULL OR EXISTS (SELECT FROM pg_stat_get_activity(w.backend_pid)) THEN w.lease_duration + interval '10 s'
+        END
+        FROM vtq._worker AS w
+        WHERE w.worker_id = $1
+    ))
 $$;
 
 -- vtq.wait: announces that this session is waiting for messages, and returns how long it may wait.

@@ -259,6 +259,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: "true",
         oldest_revision: 1,
     },
+    Migration {
+        version: 21,
+        name: "record_errors_and_presence",
+        files: files!("migrations/0021_record_result_errors", "migrations/0021_record_presence"),
+        is_there: install::HAS_PRESENCE,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -303,6 +310,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "core/members",
     "core/notices",
     "core/per_queue",
+    "core/presence",
     "core/progress",
     "core/check",
     "core/read",
@@ -328,6 +336,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "admin/audit",
     "admin/idempotency",
     "admin/bulk",
+    "admin/cancel_by_payload",
     "admin/compaction",
     "admin/declarations",
     "admin/defaults",
@@ -407,6 +416,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "compat/convert",
     "compat/old_calls",
     "compat/old_members",
+    "compat/old_presence",
     "compat/old_workers",
     "compat/quiet",
     "schedules/backlog",

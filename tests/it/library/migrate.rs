@@ -163,6 +163,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (18, "record_worker_states"),
             (19, "record_schedule_outcomes"),
             (20, "add_cursors"),
+            (21, "record_errors_and_presence"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -249,6 +250,7 @@ async fn second_migration_changes_nothing() {
         "record_worker_states",
         "record_schedule_outcomes",
         "add_cursors",
+        "record_errors_and_presence",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

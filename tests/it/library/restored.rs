@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 20] = [
+const ALL: [(i32, &str); 21] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -49,6 +49,7 @@ const ALL: [(i32, &str); 20] = [
     (18, "record_worker_states"),
     (19, "record_schedule_outcomes"),
     (20, "add_cursors"),
+    (21, "record_errors_and_presence"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

@@ -252,6 +252,10 @@ macro_rules! has_digest {
     };
 }
 
+/// Whether migration 21 has run.
+pub(super) const HAS_PRESENCE: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'lease_duration')";
+
 /// Whether migration 19 has run.
 pub(super) const HAS_SCHEDULE_OUTCOMES: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._schedule') AND a.attname = 'last_success_at')";

@@ -182,7 +182,7 @@ const MUTATIONS: &[Mutation] = &[
     },
     Mutation {
         rule: "cancelling a parent cancels its children",
-        replacements: &[("PERFORM vtq._cancel_children(queue, batch.msg_ids, act);", "")],
+        replacements: &[("PERFORM vtq._cancel_children(queue, msg_ids, act);", "")],
         features: &[],
         kinds: &[Kind::Start, Kind::CancelAll],
         inspects: false,

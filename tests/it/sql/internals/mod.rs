@@ -45,6 +45,8 @@ mod plans;
 #[cfg(feature = "all-tests")]
 mod predicates;
 #[cfg(feature = "all-tests")]
+mod presence;
+#[cfg(feature = "all-tests")]
 mod privileges;
 #[cfg(feature = "all-tests")]
 mod progress;
@@ -52,6 +54,8 @@ mod progress;
 mod recovery;
 #[cfg(feature = "all-tests")]
 mod repair;
+#[cfg(feature = "all-tests")]
+mod result_errors;
 #[cfg(feature = "all-tests")]
 mod schedule;
 #[cfg(feature = "all-tests")]

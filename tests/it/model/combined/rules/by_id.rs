@@ -49,7 +49,7 @@ impl Check<'_> {
 
     pub(super) fn cancel_with_undo(&mut self, operation: i64) -> Verdict {
         let id = self.target();
-        if self.rows[0] == false {
+        if self.rows[0] == false || self.rows[0] == 0 {
             ensure!(self.may_miss(|world| world.get_queued(id).is_some()), "{id} was not cancelled");
             return Ok(());
         }
