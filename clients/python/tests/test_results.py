@@ -283,3 +283,21 @@ def test_a_job_that_dies_during_a_check_has_its_error(app, reserve, db, url):
             wait_until(lambda: rows(db, "SELECT unnest(pg_blocking_pids(%s))", conn.info.backend_pid))
 
         assert waiter.result()[2] == "sold_out"
+
+
+def test_an_error_from_before_a_retry_is_not_reported(reserve, db):
+    msg_id = reserve.enqueue(db)
+    end = "SELECT vtq.dead_letter('default', msg_id, read_ct, 'by_operator', %s::jsonb) FROM vtq.read('default')"
+    db.execute(end, ['{"class": "Obsolete", "message": "the message"}'])
+    db.execute("SELECT vtq.redrive_all('default')")
+    db.execute(end, [None])
+
+    assert last_error(reserve, db, msg_id) == ("dead", None, None, None)
+
+
+def test_the_error_outlasts_the_attempts(app, reserve, db):
+    msg_id = reserve.enqueue(db)
+    testing.run_jobs(db, app, skip_delays=True)
+    db.execute("TRUNCATE vtq.default_attempts")
+
+    assert last_error(reserve, db, msg_id) == ("dead", "CartError", "sold_out", "none: left")

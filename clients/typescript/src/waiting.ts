@@ -21,13 +21,13 @@ const CAN_FIND = `(SELECT bool_and(has_table_privilege(to_regclass(format('vtq.%
 
 /** docs/internals/results.md explains the last error, and when a dead job counts as ended. */
 const ENDED = `SELECT r.*, CASE WHEN r.state = 'dead' THEN (
-  SELECT json_strip_nulls(json_build_object('class', a.error_class, 'code', a.error_code, 'message', a.error_message))
-  FROM vtq.attempts(q.name, r.msg_id) AS a
-  WHERE has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
-    AND coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL
-    AND strpos(r.error, left(coalesce(a.error_message, ''), 100)) > 0
-  ORDER BY a.read_ct DESC
-  LIMIT 1
+  SELECT json_strip_nulls(json_build_object('class', e -> 'error_class', 'code', e -> 'error_code', 'message', e -> 'error_message'))
+  FROM vtq._readable_result AS s, coalesce(
+    nullif(to_jsonb(s) -> 'last_error', 'null'),
+    (SELECT to_jsonb(a) FROM vtq.attempts(q.name, r.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
+  ) AS e
+  WHERE s.queue = q.name AND s.msg_id = r.msg_id
+    AND has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
 ) END AS last_error
 FROM vtq.results($1::text, $2::text::bigint[]) AS r, vtq._current_name($1::text) AS q (name)
 WHERE CASE r.state

@@ -9,12 +9,13 @@ from ._errors import ResultError
 
 # docs/internals/results.md explains these two parts.
 _LAST_ERROR = """CASE WHEN r.state = 'dead' THEN (
-    SELECT json_build_array(a.error_class, a.error_code, a.error_message) FROM vtq.attempts(q.name, r.msg_id) AS a
-    WHERE has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
-        AND coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL
-        AND strpos(r.error, left(coalesce(a.error_message, ''), 100)) > 0
-    ORDER BY a.read_ct DESC
-    LIMIT 1
+    SELECT json_build_array(e -> 'error_class', e -> 'error_code', e -> 'error_message')
+    FROM vtq._readable_result AS s, coalesce(
+        nullif(to_jsonb(s) -> 'last_error', 'null'),
+        (SELECT to_jsonb(a) FROM vtq.attempts(q.name, r.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
+    ) AS e
+    WHERE s.queue = q.name AND s.msg_id = r.msg_id
+        AND has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
 ) END"""
 _HAS_ENDED = """CASE r.state
     WHEN 'dead' THEN r.ended_at = (

@@ -11,15 +11,14 @@ use crate::sql::call::column;
 
 /// `docs/internals/results.md` explains this statement.
 const LAST_ERRORS: &str = "
-    SELECT r.msg_id, e.error_class, e.error_code, e.error_message
-    FROM vtq._current_name($1) AS q (name), unnest($2::bigint[], $3::text[]) AS r (msg_id, error), LATERAL (
-        SELECT a.* FROM vtq.attempts(q.name, r.msg_id) AS a
-        WHERE has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
-            AND coalesce(a.error_class, a.error_code, a.error_message) IS NOT NULL
-            AND strpos(r.error, left(coalesce(a.error_message, ''), 100)) > 0
-        ORDER BY a.read_ct DESC
-        LIMIT 1
-    ) AS e";
+    SELECT i.msg_id, e.error_class, e.error_code, e.error_message
+    FROM vtq._current_name($1) AS q (name), unnest($2::bigint[]) AS i (msg_id), jsonb_to_record(
+        CASE WHEN has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT') THEN coalesce(
+            (SELECT nullif(to_jsonb(s) -> 'last_error', 'null') FROM vtq._readable_result AS s
+                WHERE s.queue = q.name AND s.msg_id = i.msg_id),
+            (SELECT to_jsonb(a) FROM vtq.attempts(q.name, i.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
+        ) END
+    ) AS e (error_class text, error_code text, error_message text)";
 
 /// Runs no statement unless one of the results, which must all belong to this shard, is dead.
 pub(super) async fn add(shard: &Vtq, queue: &QueueName, results: &mut [JobResult], what: &str) -> Result<()> {
@@ -28,8 +27,8 @@ pub(super) async fn add(shard: &Vtq, queue: &QueueName, results: &mut [JobResult
     if dead.is_empty() {
         return Ok(());
     }
-    let (ids, errors): (Vec<_>, Vec<_>) = dead.iter().map(|(id, result)| (*id, result.error.clone())).unzip();
-    for row in shard.rows(what, LAST_ERRORS, &[&queue.as_str(), &ids, &errors]).await? {
+    let ids: Vec<MessageId> = dead.keys().copied().collect();
+    for row in shard.rows(what, LAST_ERRORS, &[&queue.as_str(), &ids]).await? {
         if let Some(result) = dead.get_mut(&column::<MessageId>(&row, "msg_id", what)?) {
             result.error_class = column(&row, "error_class", what)?;
             result.error_code = column(&row, "error_code", what)?;
