@@ -164,3 +164,9 @@ def test_pyright_agrees_with_mypy_about_the_typed_usage(tmp_path):
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
 
     assert result.returncode == 0, result.stdout + result.stderr
+
+
+@pytest.mark.parametrize("schedule", [30.0, vtq.Schedule(30.0)])
+def test_a_number_is_not_a_schedule(schedule):
+    with pytest.raises(TypeError, match="not 30.0: for an interval, pass a timedelta"):
+        vtq.App().job(kind="poll", schedule=schedule)(lambda: None)

@@ -29,5 +29,7 @@ def test_senders_work_before_the_migration(empty_url):
         error = pytest.raises(vtq.ResultError, order.result, db, awaited, timeout=0).value
         assert (error.state, error.error_class, error.code) == ("dead", "CartError", "sold_out")
         assert unique == ["sent", "skipped"]
-        assert order.cancel_all(db, {"n": 1}) == 1
+        with pytest.raises(psycopg.errors.UndefinedFunction, match="older than this package"):
+            order.cancel_all(db, {"n": 1})
+        assert order.cancel(db, unique_key="once")
         assert rows(db, "SELECT msg_id FROM vtq.previous ORDER BY 1") == [(msg_id,) for msg_id in small + large]

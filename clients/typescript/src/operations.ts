@@ -86,23 +86,7 @@ FROM vtq.find($1::text, $2::text::jsonb, 1) AS f, jsonb_to_record($3::text::json
 // vtq.cancel_all would skip a message that a worker has locked for a moment.
 const cancelSql = (call: string): string => `SELECT ${call}($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f`;
 
-// A batch in which vtq.cancel_all has skipped locked messages is then cancelled one by one.
-const CANCEL_ALL = `WITH RECURSIVE started AS MATERIALIZED (
-  SELECT a.queue, a.filter || jsonb_build_object('sent_before', t.at + interval '1 microsecond') AS filter,
-    CASE WHEN a.keep THEN (extract(epoch FROM t.at) * 1000000)::bigint END AS act
-  FROM (SELECT $1::text, $2::text::jsonb, $3::text::boolean) AS a (queue, filter, keep), clock_timestamp() AS t (at)
-),
-handled AS (
-  SELECT c.* FROM started AS s, vtq.cancel_all(s.queue, s.filter, 1000, NULL, s.act) AS c
-  UNION ALL
-  SELECT c.* FROM handled AS h, started AS s, vtq.cancel_all(s.queue, s.filter, 1000, h.last_msg_id, s.act) AS c
-  WHERE h.last_msg_id IS NOT NULL
-)
-SELECT sum(h.cancelled + CASE WHEN h.locked = 0 THEN 0 ELSE (
-  SELECT count(*) FROM vtq.find(s.queue, s.filter, 10000, h.last_msg_id + 1) AS f
-  WHERE CASE WHEN s.act IS NULL THEN vtq.cancel(s.queue, f.msg_id) ELSE vtq.cancel_with_undo(s.queue, f.msg_id, s.act) END
-) END) AS total
-FROM handled AS h, started AS s`;
+const CANCEL_ALL = 'SELECT vtq._cancel_by_payload($1::text, $2::text::jsonb, NULL, CASE WHEN $3::text::boolean THEN 0 END) AS total';
 
 const SIGNAL = 'SELECT vtq.signal($1::text, $2::text::bigint, $3::text, $4::text::jsonb) AS outcome';
 const SIGNAL_BY_KEY = 'SELECT outcome FROM vtq.signal_by_key($1::text, $2::text, $3::text, $4::text::jsonb)';

@@ -100,6 +100,15 @@ test('cancelAll selects jobs of its kind by their payload, and rejects a filter 
   assert.deepEqual(await rows('SELECT msg_id FROM vtq.cancel_all ORDER BY 1'), [{ msg_id: '1002' }, { msg_id: '1004' }]);
 });
 
+test('cancelAll takes the values that enqueue was given, even if a schema converts them', async () => {
+  const { app } = await setUp('cancel_converted');
+  const schema = { '~standard': { version: 1, vendor: 'test', validate: ({ id }) => ({ value: { id: Number(id) } }) } };
+  const job = app.job('converted', { queue: 'cancel_converted', schema }, () => {});
+  await job.enqueue(pool, { id: '8', at: new Date('2030-01-01T21:00+09:00'), tags: ['a', 'b'] });
+
+  assert.equal(await job.cancelAll(pool, { id: '8', at: new Date('2030-01-01T12:00Z'), tags: ['b'] }), 1);
+});
+
 test('the ResultError of a dead job has the class, code and message of its error', async () => {
   const { app, job } = await setUp('dead_result');
   const { msgId } = await job.enqueue(pool, -1, { keepResult: true });

@@ -35,7 +35,8 @@ test('senders work before the migration', async () => {
 
   await assert.rejects(order.result(pool, awaited.msgId, { timeout: 0 }), { state: 'dead', errorClass: 'CartError', code: 'sold_out' });
   assert.deepEqual(unique, ['sent', 'skipped']);
-  assert.equal(await order.cancelAll(pool, { n: 1 }), 1);
+  await assert.rejects(order.cancelAll(pool, { n: 1 }), { code: '42883' });
+  assert.equal(await order.cancel(pool, { uniqueKey: 'once' }), true);
   const stored = await rows('SELECT msg_id FROM vtq.previous ORDER BY 1');
   assert.deepEqual(stored, [...small, ...large].map(({ msgId }) => ({ msg_id: msgId })));
 });

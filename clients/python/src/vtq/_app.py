@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from datetime import timedelta
 from typing import Any, Concatenate, Protocol, TypeVar, Unpack, overload
 
-from . import _options
+from . import _options, _schedules
 from ._context import Context
 from ._hooks import FailureHook, HeadersHook
 from ._job import AnyJob, Arguments, DeclaredJob, Job, Result
@@ -246,7 +246,7 @@ class App(Registry):
                 raise TypeError(f"the queue of job {name!r} must be a name, a pattern or a list of them, not {queue!r}")
             if taken := next((one for one in queues if (one, name) in self._jobs), None):
                 raise ValueError(f"queue {taken!r} already has a job of the kind {name!r}: pass another kind")
-            cron = Schedule(schedule) if isinstance(schedule, str | timedelta) else schedule
+            cron = None if schedule in (None, False) else _schedules.of(schedule)
             topics = [subscribe] if isinstance(subscribe, str) else list(subscribe)
             job = self._jobs[queues[0], name] = job_class(self, function, queues[0], name, cron, topics, options)
             job._queues = queues

@@ -53,6 +53,11 @@ class Codec:
         self._owner = owner
         self._warns_about_keys = True
 
+    @property
+    def schema(self) -> Any:
+        """Pydantic's core schema."""
+        return self._adapter.core_schema
+
     def encode(self, value: Any) -> Encoded:
         """Returns the first JSON form from which `decode` restores the value."""
         if self._is_plain and (text := _plain.dumps(value, self._adapter)):

@@ -211,7 +211,8 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     def cancel_all(self, conn: Connection, payload: object, /, *, keep: bool = False) -> int:
         """Removes the queued and running jobs of this kind whose payload contains `payload`. Returns the count.
 
-        For example, `{"customer": 7}` selects the jobs with that argument. `keep` is as in `cancel`.
+        For example, `{"customer": 7}` selects the jobs with that argument. A tuple must be equal, while a list
+        matches any list that has its elements. `keep` is as in `cancel`.
         """
         return int(_drivers.write(conn, _operate.CANCEL_ALL, self._cancel_all_request(payload, keep)))
 
@@ -301,16 +302,13 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return await _drivers.awrite(conn, _schedules.REMOVE, self._schedule_name(name)) == "true"
 
     def _schedule_record(self, schedule: str | timedelta | Schedule) -> str:
-        if not isinstance(schedule, str | timedelta | Schedule):
-            raise TypeError(f"schedule must be a cron expression or a vtq.Schedule, not {schedule!r}")
-        entry = self._manifest_schedule(Schedule(schedule) if isinstance(schedule, str | timedelta) else schedule)
-        return _schedules.to_record(entry)
+        return _schedules.to_record(self._manifest_schedule(_schedules.of(schedule)))
 
     def _schedule_name(self, name: str | None) -> str:
         return self.kind if name is None else cast(str, _options.typed("name", name, str))
 
     def _cancel_all_request(self, payload: object, keep: bool) -> str:
-        request = self._requests().cancel_all(payload, keep)
+        request = self._requests().cancel_all(payload, self._signature().encode_filter(payload), keep)
         self._signature().check_filter(payload)
         return request
 

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from . import _json, _options
 from ._codec import encode_by_value
+from ._filter import Filter
 from ._headers import KIND_HEADER
 
 _ARGUMENTS = """jsonb_to_record($1::text::jsonb)
@@ -43,24 +44,9 @@ SELECT coalesce(bool_or({{function}}(a.queue, f.msg_id)), false)::text
 FROM {_ARGUMENTS}, vtq.find(a.queue, a.filter, 10000) AS f
 """
 
-# vtq.cancel_all skips the messages that are locked, so a batch that has any is then cancelled one by one.
 CANCEL_ALL = """
-WITH RECURSIVE started AS MATERIALIZED (
-    SELECT a.queue, a.filter || jsonb_build_object('sent_before', t.at + interval '1 microsecond') AS filter,
-        CASE WHEN a.keep THEN (extract(epoch FROM t.at) * 1000000)::bigint END AS act
-    FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filter jsonb, keep boolean), clock_timestamp() AS t (at)
-),
-handled AS (
-    SELECT c.* FROM started AS s, vtq.cancel_all(s.queue, s.filter, 1000, NULL, s.act) AS c
-    UNION ALL
-    SELECT c.* FROM handled AS h, started AS s, vtq.cancel_all(s.queue, s.filter, 1000, h.last_msg_id, s.act) AS c
-    WHERE h.last_msg_id IS NOT NULL
-)
-SELECT sum(h.cancelled + CASE WHEN h.locked = 0 THEN 0 ELSE (
-    SELECT count(*) FROM vtq.find(s.queue, s.filter, 10000, h.last_msg_id + 1) AS f
-    WHERE CASE WHEN s.act IS NULL THEN vtq.cancel(s.queue, f.msg_id) ELSE vtq.cancel_with_undo(s.queue, f.msg_id, s.act) END
-) END)::text
-FROM handled AS h, started AS s
+SELECT vtq._cancel_by_payload(a.queue, a.filter::jsonb, a.types, CASE WHEN a.keep THEN 0 END)::text
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filter text, types jsonb, keep boolean)
 """
 
 SIGNAL = """
@@ -159,16 +145,17 @@ class Requests:
             return self._record(conditions, visible_at=_options.timestamp("visible_at", visible_at))
         return self._record(conditions, delay=_options.seconds("delay", delay))
 
-    def cancel_all(self, payload: object, keep: bool) -> str:
-        text = encode_by_value(payload, "cancel_all").text
-        if payload is None or _has_empty_part(_json.loads(text)):
+    def cancel_all(self, payload: object, encoded: Filter, keep: bool) -> str:
+        if payload is None or _has_empty_part(_json.loads(encoded.text)):
             raise ValueError(
                 f"the filter of cancel_all is {payload!r}, but must not be None or have an empty dict or list, "
                 "which would match any value"
             )
         # The text keeps all digits of its numbers.
-        selection = f'{{"headers":{json.dumps({KIND_HEADER: self._kind})},"message":{text}}}'
-        return f'{{"queue":{json.dumps(self._queue)},"keep":{json.dumps(_check_keep(keep))},"filter":{selection}}}'
+        selection = f'{{"headers":{json.dumps({KIND_HEADER: self._kind})},"message":{encoded.text}}}'
+        return json.dumps(
+            {"queue": self._queue, "keep": _check_keep(keep), "filter": selection, "types": encoded.types()}
+        )
 
     def signal(self, msg_id: int, name: str, value: object) -> str:
         text = encode_by_value(value, f"signal {_options.typed('name', name, str)!r}").text

@@ -45,6 +45,17 @@ class Schedule:
     expires_in: Duration | None = None
 
 
+def of(given: Any) -> Schedule:
+    """Checks the argument `schedule`, which is a `Schedule` or only its `cron`."""
+    schedule = given if isinstance(given, Schedule) else Schedule(given)
+    if not isinstance(schedule.cron, str | timedelta):
+        raise TypeError(
+            f"schedule must be a cron expression or a vtq.Schedule, not {schedule.cron!r}: "
+            "for an interval, pass a timedelta"
+        )
+    return schedule
+
+
 def expression(cron: str | timedelta) -> str:
     """Returns the text that the engine and the database validate."""
     return f"@every {cron.total_seconds()}s" if isinstance(cron, timedelta) else cron

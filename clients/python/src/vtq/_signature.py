@@ -9,7 +9,7 @@ from typing import Any, NotRequired
 from pydantic import ConfigDict, PydanticUserError, with_config
 from typing_extensions import TypedDict
 
-from . import _unknown
+from . import _filter, _unknown
 from ._annotations import parameters_of, result_type, types_of
 from ._codec import Codec, Encoded
 from ._context import Context
@@ -78,6 +78,9 @@ class Signature:
         kwargs = dict(arguments)
         args = (kwargs.pop(self._whole.name),) if self._whole and self._whole.name in kwargs else ()
         return self.encode(args, kwargs)
+
+    def encode_filter(self, part: object) -> _filter.Filter:
+        return _filter.encode(part, [_filter.Position(self._payload.schema)])
 
     def check_filter(self, part: object) -> None:
         """Rejects a part of a payload that no call of the job could have."""

@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Literal, TypedDict, TypeVar, Unpack, cast
 
-from .. import Backoff, Schedule, SendOptions
+from .. import Backoff, Schedule, SendOptions, _schedules
 from .._annotations import parameters_of
 from .._options import Duration, reject_unknown, to_sql
 from ._tasks import is_task
@@ -42,8 +42,8 @@ class TaskOptions(TypedDict, total=False):
 def options(**given: Unpack[TaskOptions]) -> Callable[[Function], Function]:
     """Returns a decorator that gives a task retry options, a timeout, keys or a schedule. Put it below `@task`."""
     reject_unknown(given, TaskOptions)
-    if not isinstance(given.get("schedule"), str | timedelta | Schedule | None):
-        raise TypeError(f"schedule must be a cron expression or a vtq.Schedule, not {given['schedule']!r}")
+    if given.get("schedule") is not None:
+        _schedules.of(given["schedule"])
     # Tests with another backend never convert the values, so a wrong type would first fail in production.
     to_sql({name: value for name, value in given.items() if name not in ("schedule", *_key_functions(given))})
 
@@ -73,7 +73,7 @@ def for_definition(task: Any) -> dict[str, Any]:
     given = getattr(task.func, "_vtq_options", {})
     if (schedule := given.get("schedule")) is None:
         return {name: value for name, value in given.items() if not callable(value)}
-    schedule = Schedule(schedule) if isinstance(schedule, str | timedelta) else schedule
+    schedule = _schedules.of(schedule)
     kwargs = dict(schedule.arguments)
     # Every run would fail if the arguments did not match.
     named_arguments(task, [], kwargs)

@@ -1,0 +1,94 @@
+"""The filter of `cancel_all` selects a job by the values with which it was enqueued."""
+
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta, timezone
+from decimal import Decimal
+from typing import Annotated, Any
+from uuid import UUID
+
+from pydantic import AfterValidator, BaseModel, Field, PlainSerializer, field_validator
+from pydantic.alias_generators import to_camel
+
+NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
+IN_TOKYO = NOON.astimezone(timezone(timedelta(hours=9)))
+LATER = NOON + timedelta(hours=9)
+ID = UUID(int=0xABC)
+
+
+class Customer(BaseModel, alias_generator=to_camel, populate_by_name=True):
+    customer_id: int
+    email: str = ""
+    parent: "Customer | None" = None
+
+    @field_validator("email")
+    @classmethod
+    def lower(cls, email):
+        return email.lower()
+
+
+class Renamed(BaseModel):
+    n: int = Field(serialization_alias="number")
+
+
+@dataclass
+class Trip:
+    route: tuple[str, str]
+    at: datetime = NOON
+
+
+ANN, BOB = Customer(customer_id=1, email="Ann@x"), Customer(customer_id=2)
+# Each case has an annotation, a filter, a value that matches, and values that do not.
+CASES = [
+    (tuple[str, str], ("EUR", "USD"), ("EUR", "USD"), ("USD", "EUR")),
+    (tuple[int, ...], (1, 1), (1, 1), (1,), (1, 2), (1, 1, 1)),
+    (list[int], (1, 2), [1, 2], [2, 1]),
+    (list[int], ["2"], [1, 2], [1]),
+    (tuple[int, ...], [2], (1, 2), (1,)),
+    (set[int], {2}, {1, 2}, {1}),
+    (list[tuple[int, int]], [(1, 2)], [(3, 4), (1, 2)], [(2, 1)]),
+    (Any, ([1], {"a": 1}), [[1], {"a": 1}], [[1, 2], {"a": 1}], [[1], {"a": 1, "b": 2}], 5, None),
+    (Trip, Trip(("a", "b")), Trip(("a", "b"), IN_TOKYO), Trip(("b", "a"))),
+    (Trip, {"at": "2030-01-01 12:00Z"}, Trip(("a", "b")), Trip(("a", "b"), LATER)),
+    (int, "8", "8", 9),
+    (int | str, "8", "8", 8),
+    (int | None, None, None, 0),
+    (Decimal, "1.50", "1.50", "1.51"),
+    (UUID, ID.hex.upper(), ID, UUID(int=1)),
+    (dict[UUID, int], {ID.hex: "1"}, {ID: 1}, {ID: 2}),
+    (dict[int, int], {1: 1}, {1: 1, 2: 2}, {2: 1}),
+    (datetime, date(2030, 1, 1), date(2030, 1, 1), NOON),
+    (datetime, IN_TOKYO, NOON, LATER, NOON.replace(tzinfo=None)),
+    (Any, NOON, IN_TOKYO, "2030-13-01T12:00:00Z", "now"),
+    (Annotated[str, AfterValidator(str.lower)], "Ann", "ANN", "Bob"),
+    (Annotated[int, AfterValidator(lambda n: 2 * n)], 1, 1, 2),
+    (Annotated[int, PlainSerializer(str)], 1, 1, 2),
+    (Customer, ANN, ANN, BOB),
+    (Customer, {"customer_id": "1"}, ANN, BOB),
+    (Customer | Trip, {"customerId": 1}, ANN, BOB),
+    (list[Customer], [{"email": "ANN@x"}], [BOB, ANN], [BOB]),
+    (Customer, {"parent": {"customer_id": 1}}, Customer(customer_id=3, parent=ANN), ANN),
+    (Renamed, {"n": 1}, Renamed(n=1), Renamed(n=2)),
+    (tuple[Renamed], (Renamed(n=1),), (Renamed(n=1),), (Renamed(n=2),)),
+]
+
+
+def test_a_filter_cancels_only_the_matching_job(app, db):
+    for number, (annotation, wanted, matching, *others) in enumerate(CASES):
+
+        def handler(value): ...
+
+        handler.__annotations__ = {"value": annotation}
+        job = app.job(kind=f"case{number}")(handler)
+        msg_id, *_ = [job.enqueue(db, value) for value in (matching, *others)]
+
+        assert (job.cancel_all(db, {"value": wanted}), job.cancel(db, msg_id)) == (1, False), CASES[number]
+
+
+def test_a_misspelled_field_matches_nothing(app, db):
+    @app.job
+    def greet(customer: Customer, /): ...
+
+    greet.enqueue(db, ANN)
+
+    assert greet.cancel_all(db, {"customer_id": 1, "emial": "bob@x"}) == 0
+    assert greet.cancel_all(db, {"customer_id": 1}) == 1
