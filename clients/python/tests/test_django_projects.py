@@ -247,3 +247,20 @@ def test_a_worker_whose_credentials_have_expired_exits(project, db):
         assert "rejects the credentials that it started with" in finish(worker, 2)
     finally:
         db.execute(f"REASSIGN OWNED BY {role} TO CURRENT_USER; DROP OWNED BY {role}; DROP ROLE {role}")
+
+
+def test_migrate_without_the_program_continues_only_if_the_schema_is_current(project):
+    settings = """
+import os, shutil
+del os.environ["VTQ_BINARY"]
+shutil.which = lambda *_: None
+VTQ["QUEUES"] = ["default", "added"]
+"""
+    script = """
+import pytest, vtq
+call_command("migrate")
+pytest.raises(SystemExit, call_command, "migrate", "--check")
+vtq.django._schema.FIRST_REVISION += 1000
+pytest.raises(vtq.EngineError, call_command, "migrate").match("WSL")
+"""
+    assert "were not updated; vtq's queue 'added' is missing" in finish(project(script, settings))

@@ -20,8 +20,13 @@ def find_binary() -> str:
             return path
     raise EngineError(
         "the vtq program was not found, and workers and migrations need it: install the wheel of vtq-postgres "
-        "for Linux or macOS, or set VTQ_BINARY"
+        "for Linux or macOS, or set VTQ_BINARY. On Windows, use WSL"
     )
+
+
+def is_missing() -> bool:
+    """Returns whether no program is installed or configured."""
+    return not os.environ.get("VTQ_BINARY") and not any(map(shutil.which, _candidates()))
 
 
 def _candidates() -> Iterator[str]:

@@ -7,12 +7,24 @@ from django.apps import apps
 from django.core.management import find_commands
 from django.db import connections
 
-from .. import _engine
+from .. import _engine, _program
+from .._log import logger
 from .._patterns import is_pattern
 from ._backend import Backend, configured
 
+FIRST_REVISION = 20
+"""The first schema revision of this release."""
+
 
 def migrate(using: str, **_: Any) -> None:
+    if _backends(using) and _is_current_without_program(using):
+        logger.warning(
+            "the vtq program was not found, so vtq's queues and schedules were not updated%s. "
+            "Run migrate where it is installed. On Windows, use WSL",
+            "".join(f"; {sentence}" for sentence in missing(using)),
+            extra={"event": "migration"},
+        )
+        return
     for backend in _backends(using):
         backend.app().migrate()
 
@@ -22,7 +34,7 @@ def missing(using: str) -> list[str]:
     sentences = []
     for backend in _backends(using):
         app = backend.app()
-        if not _engine.is_migrated(app._connection_string()):
+        if not _is_current_without_program(using) and not _engine.is_migrated(app._connection_string()):
             return ["vtq's schema is missing or out of date"]
         declared = [queue["name"] for queue in app._manifest()["queues"] if not is_pattern(queue["name"])]
         existing = queue_names(using)
@@ -57,6 +69,16 @@ def queue_names(using: str) -> list[str]:
             return []
         cursor.execute("SELECT vtq._select_queues(NULL)")
         return list(cursor.fetchone()[0])
+
+
+def _is_current_without_program(using: str) -> bool:
+    if not _program.is_missing():
+        return False
+    with connections[using].cursor() as cursor:
+        if not _is_installed(cursor):
+            return False
+        cursor.execute("SELECT vtq._revision() >= %s", [FIRST_REVISION])
+        return bool(cursor.fetchone()[0])
 
 
 def _is_installed(cursor: Any) -> bool:
