@@ -90,3 +90,44 @@ def work():
 
     assert len(set(pids)) == 5
     wait_until(lambda: not any(map(is_running, pids)))
+
+
+def test_harmless_threads_and_connections_cause_no_warning(start, db):
+    source = """
+import psycopg, warnings
+warnings.filterwarnings("error", ".*fork", DeprecationWarning)
+threading.Thread(target=time.sleep, args=[600], daemon=True).start()
+server = socket.create_server(("127.0.0.1", 0))
+client = socket.create_connection(server.getsockname())
+with psycopg.connect(os.environ["DATABASE_URL"]) as closed:
+    pass
+
+@app.job
+def work():
+    say("worked")
+"""
+    send(db, "work")
+
+    output = finish(start(source, "--once"))
+
+    assert "worked" in output
+    assert "--preload" not in output
+
+
+def test_a_warning_names_what_will_fail(start):
+    source = """
+import asyncpg, multiprocessing.pool, psycopg2, psycopg_pool
+URL = os.environ["DATABASE_URL"]
+pool = psycopg_pool.ConnectionPool(URL, min_size=1, open=True)
+pool.wait()
+atexit.register(pool.close)
+threads = multiprocessing.pool.ThreadPool(1)
+clients = [psycopg2.connect(URL), asyncio.new_event_loop().run_until_complete(asyncpg.connect(URL))]
+
+@app.job
+def work(): ...
+"""
+    output = finish(start(source, "--once"))
+
+    assert "multiprocessing.pool.Pool and psycopg_pool.ConnectionPool" in output
+    assert "psycopg.Connection, psycopg2.extensions.connection, asyncpg.Connection" in output

@@ -270,9 +270,9 @@ catalog! {
         STEP_FAILURE_SAVED_IN_THREAD: "step_failure_saved_in_thread", Warn, [step, queue, kind, msg_id],
             "a Python step outside the handler's thread has made a failure final";
         PRELOAD_CONNECTIONS: "preload_connections", Warn, [],
-            "with `--preload`, the import has left connections that handler processes cannot use";
+            "with `--preload`, the import has left connections that jobs cannot use (info if they may reconnect)";
         PRELOAD_THREADS: "preload_threads", Warn, [],
-            "with `--preload`, the import has started threads that do not run in handler processes";
+            "with `--preload`, the import has started threads that jobs lack (info unless a pool needs them)";
         PRELOAD_UNAVAILABLE: "preload_unavailable", Warn, [],
             "`--preload` cannot be used, so each process imports the application";
         LISTENER_UNFINISHED: "listener_unfinished", Warn, [],

@@ -39,6 +39,13 @@ def instances(objects: Sequence[object], *classes: type) -> list[Any]:
     return [one for wanted in classes for one in objects if type.__subclasscheck__(wanted, type(one))]
 
 
+def instances_named(objects: Sequence[object], path: str) -> list[Any]:
+    """Like `instances`, for a class such as `psycopg.Connection`, whose module may not be imported."""
+    module, _, name = path.rpartition(".")
+    wanted = getattr(sys.modules.get(module), name, None)
+    return instances(objects, wanted) if isinstance(wanted, type) else []
+
+
 def _report(error: BaseException | None) -> int:
     """Prints an error as the interpreter would, and returns the exit code."""
     if error is None:

@@ -5,17 +5,25 @@ import socket
 import stat
 import subprocess
 import sys
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from typing import Any
 
-from ._forks import instances
+from ._forks import instances, instances_named
 from ._log import logger
 
 Files = Container[tuple[int, int]]
 """Devices and inodes."""
 
 _POOLING_BACKENDS = ("django.db.backends.postgresql.base", "django.db.backends.oracle.base")
+# The clients that do not reconnect, each with a test of whether it is open.
+_FAILING_CLIENTS: dict[str, Callable[[Any], object]] = {
+    "psycopg.Connection": lambda client: not client.closed,
+    "psycopg.AsyncConnection": lambda client: not client.closed,
+    "psycopg2.extensions.connection": lambda client: not client.closed,
+    "asyncpg.Connection": lambda client: not client.is_closed(),
+    "smtplib.SMTP": lambda client: client.sock,
+}
 
 
 class Pools:
@@ -66,14 +74,22 @@ class Pipes:
         return [end.fileno() for end in (*streams, *self._readers) if end and not end.closed]
 
 
-def warn(pipes: Pipes, kept: Files) -> None:
-    if peers := sorted({*_connections(kept).values(), *pipes.peers()}):
-        logger.warning(
-            "with --preload, handler processes cannot use the connections that the import has opened to %s. "
-            "Unless their client reconnects by itself, open them in a startup hook",
-            ", ".join(peers),
-            extra={"event": "preload_connections"},
-        )
+def failing_clients(objects: Sequence[object]) -> list[str]:
+    """Returns the classes of the open connections that are known to fail in a forked process."""
+    return [path for path, is_open in _FAILING_CLIENTS.items() if any(map(is_open, instances_named(objects, path)))]
+
+
+def warn(clients: list[str], pipes: Pipes, kept: Files) -> None:
+    """Most clients reconnect, so only the known failures are a warning."""
+    if not (peers := sorted({*_connections(kept).values(), *pipes.peers()})):
+        return
+    text = "with --preload, handler processes cannot use the connections that the import has opened to %s. %s"
+    extra = {"event": "preload_connections"}
+    if failing := [*clients, *pipes.peers()]:
+        advice = f"Jobs that use these will fail, so open them in a startup hook: {', '.join(failing)}"
+        logger.warning(text, ", ".join(peers), advice, extra=extra)
+    else:
+        logger.info(text, ", ".join(peers), "Most clients reconnect. Open any other in a startup hook", extra=extra)
 
 
 def cut(pipes: Pipes, kept: Files) -> None:

@@ -9,18 +9,23 @@ import stat
 import sys
 import threading
 import weakref
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
 from . import _sentry
-from ._forks import instances
+from ._forks import instances, instances_named
 from ._inherited_executors import Executors
 from ._inherited_logging import Logging
 from ._log import logger
 
 # These libraries start their threads again in a forked process.
 _RESTARTED_THREADS = ("sentry", "raven-sentry", "Otel")
+# The pools that do not work without their threads, each with a test of whether it has started them.
+_FAILING_POOLS: dict[str, Callable[[Any], object]] = {
+    "multiprocessing.pool.Pool": lambda pool: pool._state == "RUN",
+    "psycopg_pool.ConnectionPool": lambda pool: not pool.closed and type(pool).__name__ != "NullConnectionPool",
+}
 _TELEMETRY_PROVIDERS = {
     "opentelemetry.sdk.trace": "TracerProvider",
     "opentelemetry.sdk.metrics": "MeterProvider",
@@ -35,14 +40,23 @@ class InheritedState:
         self._files = weakref.WeakSet(_written_files(objects))
         self._logging = Logging(objects)
         self._executors = Executors(objects)
+        self._pools = {path: instances_named(objects, path) for path in _FAILING_POOLS}
         classes = [getattr(sys.modules.get(module), name, None) for module, name in _TELEMETRY_PROVIDERS.items()]
         self._telemetry = instances(objects, *filter(None, classes))
 
     def warn_about_threads(self) -> None:
+        """Most threads serve the parent or start again, so only the known failures are a warning."""
+        if failing := [path for path, pools in self._pools.items() if any(map(_FAILING_POOLS[path], pools))]:
+            logger.warning(
+                "with --preload, handler processes lack the threads of the import's %s. "
+                "Jobs that use such a pool will fail or hang, so create it in a startup hook",
+                " and ".join(failing),
+                extra={"event": "preload_threads"},
+            )
         handled = [threading.current_thread(), *self._logging.threads()]
         others = [thread.name for thread in threading.enumerate() if thread not in handled]
         if names := [name for name in others if not name.startswith(_RESTARTED_THREADS)]:
-            logger.warning(
+            logger.info(
                 "with --preload, the threads that the import has started do not run in handler processes: %s. "
                 "If jobs need them, start them in a startup hook",
                 ", ".join(names),

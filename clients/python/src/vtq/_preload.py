@@ -11,6 +11,7 @@ import selectors
 import signal
 import socket
 import sys
+import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +21,7 @@ from typing import Any
 from . import _inherited_connections, _signals
 from ._forks import EndChild
 from ._inherited_connections import Pipes, Pools
+from ._inherited_queues import Queues
 from ._inherited_state import InheritedState
 from ._log import logger
 from ._process_reports import reports
@@ -27,6 +29,10 @@ from ._process_reports import reports
 FLAG = "--preload"
 
 _MAX_REQUEST_BYTES = 1 << 16
+_LOST_LOCK = (
+    b"error: a handler process has ended while it was writing to a multiprocessing queue, such as loguru's with "
+    b"enqueue=True. That queue stays locked, so the worker stops. Create it in a startup hook, or omit --preload\n"
+)
 
 
 def engine_variables(arguments: list[str]) -> dict[str, str]:
@@ -72,6 +78,9 @@ class Parent:
         objects = gc.get_objects()
         self._pools = Pools(objects)
         self._pipes = Pipes(objects)
+        self._queues = Queues(objects)
+        self._clients: list[str] = []
+        """The classes of the open connections that do not reconnect."""
         self._state = InheritedState(objects)
 
     def serve(self) -> None:
@@ -80,19 +89,24 @@ class Parent:
         self._pools.close()
         # A collection in a forked process would otherwise write to every object, and so copy its memory.
         gc.collect()
+        self._clients = _inherited_connections.failing_clients(gc.get_objects())
         gc.freeze()
         self._selector.register(self._requests, selectors.EVENT_READ)
         self._selector.register(self._woken, selectors.EVENT_READ)
         try:
             while self._handle_event():
                 self._report_exits()
+                if self._queues.has_lost_lock():
+                    # The application's logger and its exit functions could wait for that lock.
+                    os.write(2, _LOST_LOCK)
+                    os._exit(1)
         finally:
             self._release()
             gc.unfreeze()
 
     def _handle_event(self) -> bool:
         """Returns false when the engine has closed the socket."""
-        for key, _ in self._selector.select():
+        for key, _ in self._selector.select(self._queues.next_check()):
             if key.fileobj is self._woken:
                 self._woken.recv(4096)
             elif key.fileobj is not self._requests:
@@ -111,7 +125,7 @@ class Parent:
         if not self._has_forked:
             self._has_forked = True
             self._state.warn_about_threads()
-            _inherited_connections.warn(self._pipes, supervisor_files)
+            _inherited_connections.warn(self._clients, self._pipes, supervisor_files)
         self._state.before_fork()
         with EndChild(), channel:
             if self._fork_for(stand_in) != 0:
@@ -131,7 +145,9 @@ class Parent:
     def _fork_for(self, stand_in: socket.socket) -> int | None:
         """Returns the result of `os.fork`, or `None` after a failure, which the engine sees as a failed start."""
         try:
-            pid = os.fork()
+            # Python warns about any thread. With `-W error`, 3.15 raises that warning after it has forked.
+            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+                pid = os.fork()
         except OSError as error:
             logger.warning("cannot fork a handler process: %s", error, extra={"event": "process_not_started"})
             stand_in.close()
@@ -145,6 +161,7 @@ class Parent:
         for pid in list(self._stand_ins):
             if (code := _exit_code(pid)) is None:
                 continue
+            self._queues.watch()
             # Both calls fail if the stand-in was killed.
             with self._stand_ins.pop(pid) as stand_in, suppress(KeyError, OSError):
                 self._selector.unregister(stand_in)

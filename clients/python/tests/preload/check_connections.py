@@ -106,6 +106,7 @@ QUERY = "SELECT pg_backend_pid(), %d"
 
 def assert_separate_connections(output, db):
     assert rows(db, "SELECT count(*) FROM vtq.default_archive") == [(JOBS,)], output
+    assert "with --preload" not in output
     uses = {tuple(line.split()) for line in said(output, "used")}
     assert len({pid for _, pid in uses}) == JOBS + 2
     assert len({connection for connection, _ in uses}) == len(uses)

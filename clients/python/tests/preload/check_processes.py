@@ -105,6 +105,7 @@ def work():
     output = finish(start(source, "--once", "--concurrency=1", "--grace=1s"))
 
     assert (len(said(output, "imported")), len(said(output, "worked"))) == (2, 1)
+    assert "shortens the pause" not in output
     assert not any(is_running(int(pid)) for pid in said(output, "hanging"))
 
 
@@ -136,6 +137,8 @@ sentry_sdk.init("http://key@127.0.0.1/1", transport=Transport, default_integrati
 provider = TracerProvider()
 exporter = export.ConsoleSpanExporter(formatter=lambda span: f"span {span.name}\\n")
 provider.add_span_processor(export.BatchSpanProcessor(exporter, schedule_delay_millis=600_000))
+logging.getLogger("vtq").addHandler(logging.StreamHandler())
+logging.getLogger("vtq").setLevel(logging.INFO)
 records = queue.Queue()
 logging.getLogger("shop").addHandler(logging.handlers.QueueHandler(records))
 logging.handlers.QueueListener(records, logging.StreamHandler()).start()
@@ -259,3 +262,60 @@ def work():
             with server.accept()[0] as connection:
                 received += connection.recv(4096)
     assert (received.count(b"imported"), received.count(b"worked")) == (1, 3)
+
+
+LOG_QUEUE = """
+import multiprocessing
+lines = multiprocessing.SimpleQueue()
+
+@app.job
+def log():
+    lines.put("x" * 200_000)
+
+@app.job
+def crash():
+    # This message exceeds the pipe, so its writer has the lock until the reader takes it.
+    threading.Thread(target=lines.put, args=["x" * 200_000]).start()
+    while lines._wlock.acquire(False):
+        lines._wlock.release()
+        time.sleep(0.02)
+    os.kill(os.getpid(), signal.SIGKILL)
+
+def receive():
+    while not os.path.exists("receive"):
+        time.sleep(0.02)
+    while True:
+        lines.get()
+
+threading.Thread(target=receive, daemon=True).start()
+"""
+
+
+def test_the_worker_stops_if_a_killed_process_leaves_a_queue_locked(start, db, tmp_path):
+    send(db, "crash", max_attempts=1)
+    worker = start(LOG_QUEUE)
+    wait_until(lambda: rows(db, "SELECT 1 FROM vtq.default_attempts"))
+    (tmp_path / "receive").touch()
+
+    assert "That queue stays locked" in finish(worker, 2)
+
+
+def test_a_slow_reader_of_a_queue_does_not_stop_the_worker(start, db):
+    source = """
+@app.job
+def end():
+    while lines._wlock.acquire(False):
+        lines._wlock.release()
+        time.sleep(0.02)
+
+@app.job
+def resume():
+    time.sleep(8)
+    open("receive", "w").close()
+"""
+    for kind in ("log", "end", "resume"):
+        send(db, kind, max_attempts=1)
+
+    finish(start(LOG_QUEUE + source, "--once", "--processes=2", "--concurrency=2", "--max-jobs=1"))
+
+    assert rows(db, "SELECT count(*) FROM vtq.default_archive") == [(3,)]

@@ -117,7 +117,11 @@ impl Starting {
         seats.spawn(isolation::serve(remote.clone(), launcher.clone(), seat.turn));
         seats.spawn(restore_ports(remote.clone(), launcher.seat_ct));
         seats.spawn(stop_without_parent(remote.clone(), launcher.clone()));
-        tokio::spawn(remote.clone().watch(move |remote, process, now| check(remote, process, &places, now)));
+        let replacement =
+            Replacement { places, is_slow: launcher.seat_ct == 1 && launcher.preloaded.is_none() };
+        tokio::spawn(
+            remote.clone().watch(move |remote, process, now| check(remote, process, &replacement, now)),
+        );
         Children { remote, launcher, seats }
     }
 }
@@ -194,8 +198,16 @@ fn restore_port(remote: &Remote, state: &mut State, seat_ct: usize) {
     }
 }
 
+/// The conditions under which a process is replaced.
+struct Replacement {
+    /// Has a permit for each further process that may run.
+    places: Arc<Semaphore>,
+    /// Whether no job starts until a new process has loaded the application.
+    is_slow: bool,
+}
+
 /// Replaces a process that is unfit, and dismisses a retired one that has nothing left to do.
-fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instant) {
+fn check(remote: &Remote, process: &mut Process, replacement: &Replacement, now: Instant) {
     if process.end.is_some() || !process.is_connected {
         return;
     }
@@ -206,10 +218,11 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
             Some(("signal", "it has received a signal"))
         }
         Verdict::Healthy => None,
-        Verdict::HasStuck => Some((
+        Verdict::HasStuck if replacement.is_slow => Some((
             "stuck",
             "a handler ignores its cancellation; --processes 2 or Python's --preload shortens the pause of other jobs",
         )),
+        Verdict::HasStuck => Some(("stuck", "a handler ignores its cancellation")),
         _ => Some(("blocked", "its event loop has been blocked for too long")),
     };
     if unfit.is_some() && process.role == Role::Extra {
@@ -217,7 +230,7 @@ fn check(remote: &Remote, process: &mut Process, places: &Semaphore, now: Instan
     }
     let mut must_make_room = false;
     if let Some((cause, why)) = unfit.filter(|_| process.accepts_calls()) {
-        let has_place = process.has_successor || places.available_permits() > 0;
+        let has_place = process.has_successor || replacement.places.available_permits() > 0;
         if process.is_cut_off() {
             remote.retire(process);
         } else {
