@@ -1,6 +1,7 @@
 // Installs the tarballs into a CommonJS project, and uses them with the tools of such projects.
 
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
@@ -110,6 +111,30 @@ test('a program that does not start is reported with the cause', async () => {
   for (const [name, cause] of Object.entries(causes)) {
     assert.match(await node(['migrate.mjs'], { VTQ_BINARY: join(cwd, name) }), cause);
   }
+});
+
+test('the main package has the command vtq, which runs the program and never itself', async () => {
+  const alone = join(directory, 'alone');
+  for (const name of ['package.json', 'package-lock.json']) await cp(join(cwd, name), join(alone, name));
+  await command('npm', ['ci', ...FLAGS, '--omit=optional'], { cwd: alone });
+  const run = (project, ...folders) => {
+    const env = { PATH: [join(project, 'node_modules/.bin'), bin, ...folders].join(delimiter), VTQ_BINARY: 'vtq' };
+    const { status, stderr } = spawnSync('vtq', { env, encoding: 'utf8' });
+    return `${status} ${stderr}`;
+  };
+
+  assert.equal(run(cwd), '1 the packaged program\n');
+  assert.equal(run(alone, join(cwd, `node_modules/vtq-postgres-${process.platform}-${process.arch}/bin`)), '1 the packaged program\n');
+  assert.match(run(alone), /^2 error: .* install the package/);
+});
+
+test('on a platform without a package, the error names WSL', async () => {
+  await write('windows.cjs', "Object.defineProperty(process, 'platform', { value: 'win32' });");
+
+  const output = await node(['--require', './windows.cjs', 'migrate.mjs']);
+
+  assert.match(output, /use WSL/);
+  assert.doesNotMatch(output, /vtq-postgres-win32/);
 });
 
 test('a directory named vtq is not reported as a program', async () => {
