@@ -22,7 +22,7 @@ final class Consumer
 
     public readonly TestClock $testClock;
 
-    private readonly Presence $presence;
+    public readonly Presence $presence;
 
     /** @var array<string, int> */
     private array $maintainedAt = [];
@@ -60,15 +60,12 @@ final class Consumer
             if ($row->is_suspect) {
                 Log::warning('vtq redelivered a job whose last attempt recorded no outcome.', $lease->logContext());
             }
-            if ($lease->holdsKey) {
-                $this->presence->recordSession($queue, $lease);
-            }
-            $this->presence->announce($needed);
+            $this->presence->announce($queue, $lease, $needed);
 
             return [$lease, $message];
         }
 
-        $this->presence->announce(0);
+        $this->presence->announce($queue);
 
         return null;
     }

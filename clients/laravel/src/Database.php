@@ -22,6 +22,7 @@ final class Database
     private const DISABLE_PREPARES = 1000;
 
     private const MISSING_SCHEMA = '3F000';
+    private const MISSING_FUNCTION = '42883';
     private const NO_PRIVILEGE = '42501';
     private const LOCK_TIMEOUT = '55P03';
 
@@ -71,13 +72,18 @@ final class Database
         return $this->connection->transactionLevel() > 0 ? $this->connection->transaction($query) : $query();
     }
 
-    /** For a query that the caller can do without. A role that may only send cannot inspect a queue. */
+    /**
+     * For a query that the caller can do without. A role that may only send cannot inspect a queue, and the schema may
+     * be older than this package.
+     */
     public function valueOrNull(string $sql, mixed ...$bindings): mixed
     {
         try {
             return $this->valueInSavepoint($sql, ...$bindings);
         } catch (QueryException $error) {
-            return in_array($error->getCode(), [self::NO_PRIVILEGE, self::LOCK_TIMEOUT], true) ? null : throw $error;
+            $tolerated = [self::NO_PRIVILEGE, self::LOCK_TIMEOUT, self::MISSING_FUNCTION];
+
+            return in_array($error->getCode(), $tolerated, true) ? null : throw $error;
         }
     }
 

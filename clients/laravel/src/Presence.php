@@ -4,8 +4,10 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Illuminate\Database\Connection;
 use Illuminate\Support\Facades\Log;
 use PDO;
+use WeakReference;
 
 /**
  * Shows whether the worker of a running job still exists. PHP cannot send heartbeats during a job, so the evidence is
@@ -26,70 +28,75 @@ final class Presence
     /** A lease of this length ends before vtq misses a heartbeat. */
     private const SHORT_LEASE_SECONDS = 120 - self::HEARTBEAT_SECONDS;
 
-    /** Null for a job whose progress note names no session. */
-    private const IS_CONNECTED = <<<'SQL'
-        substring(note, '^session=([0-9]{1,9})$')::int IN (SELECT pid FROM pg_stat_get_activity(NULL))
-        SQL;
+    private string $queue = '';
 
-    private int $announcedSeconds = 0;
+    private ?Lease $lease = null;
 
-    private int $announcedAt = 0;
+    private int $leaseSeconds = 0;
+
+    private int $recordedAt = 0;
+
+    /** @var WeakReference<PDO>|null the session that vtq knows. It is null while record() runs. */
+    private ?WeakReference $session = null;
+
+    /** A process that a job forks must not record its own session. */
+    private int $processId = 0;
 
     public function __construct(private readonly Database $database)
     {
     }
 
-    /** Tells vtq for how long this worker may send no heartbeat: see vtq._worker_silence. An idle worker passes 0. */
-    public function announce(int $leaseSeconds): void
+    /** Tells vtq which job this worker runs, and for how long it may send no heartbeat. An idle worker has no lease. */
+    public function announce(string $queue, ?Lease $lease = null, int $seconds = 0): void
     {
-        $seconds = max(0, $leaseSeconds - self::SHORT_LEASE_SECONDS);
+        $this->queue = $queue;
+        $this->lease = $lease;
+        $needed = $seconds > self::SHORT_LEASE_SECONDS ? $seconds : 0;
         // vtq replaces the worker's row after a long job.
-        $isStale = $this->announcedSeconds > 0 && time() - $this->announcedAt >= self::HEARTBEAT_SECONDS;
-        if ($seconds <= $this->announcedSeconds && ! $isStale) {
+        $isStale = $this->leaseSeconds > 0 && time() - $this->recordedAt >= self::HEARTBEAT_SECONDS;
+        if ($lease?->holdsKey || $needed > $this->leaseSeconds || $isStale) {
+            $this->leaseSeconds = $needed;
+            $this->processId = (int) getmypid();
+            $this->record($this->database);
+        }
+    }
+
+    /** Records the session of the queue's connection, if it has a new one. DB::purge() also replaces the object. */
+    public function follow(Connection $connection): void
+    {
+        $own = $this->database->connection;
+        $isNeeded = $this->session !== null && ($this->leaseSeconds > 0 || $this->leaseWithKey() !== null);
+        if (! $isNeeded || $connection->getRawPdo() === $this->session?->get() || $this->processId !== getmypid()) {
             return;
         }
 
-        $this->database->valueOrNull(<<<'SQL'
-            UPDATE vtq._worker
-            SET poll_interval = ?::interval,
-                pid = CASE WHEN pg_backend_pid() = ?::bigint THEN pg_backend_pid() ELSE 0 END
-            WHERE worker_id = ?
-            SQL, "$seconds s", $this->reportedPid(), Database::workerName());
-        $this->announcedSeconds = $seconds;
-        $this->announcedAt = time();
-    }
-
-    public function recordSession(string $queue, Lease $lease): void
-    {
-        $this->database->valueOrNull(<<<'SQL'
-            SELECT vtq.report_progress(?, ?, ?, note => 'session=' || pg_backend_pid())
-            WHERE pg_backend_pid() = ?::bigint
-            SQL, $queue, $lease->id, $lease->readCount, $this->reportedPid());
+        $isOwn = $connection->getNameWithReadWriteType() === $own->getNameWithReadWriteType()
+            && $connection->getConfig() === $own->getConfig();
+        // In a transaction, the record would stay invisible, and lock the job.
+        if ($isOwn && $connection->transactionLevel() === 0) {
+            // The job reports an unavailable database itself, when it needs it.
+            rescue(fn () => $this->record(new Database($connection)), report: false);
+        }
     }
 
     /** Returns null if that is unknown, or if the job is not running. */
     public function isWorkerConnected(string $queue, int $id): ?bool
     {
-        // A transaction keeps its first list of sessions, which lacks newer workers.
-        $this->database->rows('SELECT pg_stat_clear_snapshot()');
-        $sql = 'SELECT ' . self::IS_CONNECTED . ' FROM vtq.progress(?, ARRAY[?::bigint])';
-
-        return $this->database->valueOrNull($sql, $queue, $id);
+        return $this->database->valueOrNull('SELECT vtq._is_reader_connected(?, ?)', $queue, $id);
     }
 
     /** Reports jobs whose session has ended. If the session is unknown, it reports jobs that outlast their lock. */
     public function warnOfAbandonedKeys(string $queue): void
     {
-        $isConnected = self::IS_CONNECTED;
-        $leases = $this->database->valueOrNull(<<<SQL
+        $leases = $this->database->valueOrNull(<<<'SQL'
             SELECT json_object_agg(r.msg_id, r.read_ct)
             FROM vtq.running(?) AS r
-            WHERE coalesce(NOT $isConnected, (
+            WHERE coalesce(NOT vtq._is_reader_connected(?, r.msg_id), (
                 SELECT nullif(f.headers -> ?::text, '0') < to_jsonb(extract(epoch FROM r.run_time))
                 FROM vtq.find(?, jsonb_build_object('msg_id', r.msg_id)) AS f
                 WHERE r.run_time > '1 s'
             ))
-            SQL, $queue, self::LOCK_SECONDS, $queue);
+            SQL, $queue, $queue, self::LOCK_SECONDS, $queue);
         foreach (json_decode($leases ?? '{}', true) as $id => $readCount) {
             Log::warning(
                 'A job keeps its key until its lease expires, although its worker may be gone. '
@@ -99,10 +106,38 @@ final class Presence
         }
     }
 
-    /** Returns the process ID that the client was given when it connected. A pooler invents one. */
-    private function reportedPid(): int
+    private function leaseWithKey(): ?Lease
     {
-        $info = (string) $this->database->connection->getPdo()->getAttribute(PDO::ATTR_SERVER_INFO);
+        $lease = $this->lease;
+
+        return $lease !== null && $lease->holdsKey && $lease->holds($this->queue, $lease->id) ? $lease : null;
+    }
+
+    private function record(Database $database): void
+    {
+        $session = WeakReference::create($database->connection->getPdo());
+        $lease = $this->leaseWithKey();
+        $this->session = null;
+        try {
+            $database->valueOrNull(
+                'SELECT vtq._record_presence(?, ?, ?, ?, ?, ?)',
+                Database::workerName(),
+                self::reportedPid($database->connection),
+                "$this->leaseSeconds s",
+                $this->queue,
+                $lease?->id,
+                $lease?->readCount,
+            );
+            $this->recordedAt = time();
+        } finally {
+            $this->session = $session;
+        }
+    }
+
+    /** Returns the process ID that the client was given when it connected. A pooler invents one. */
+    private static function reportedPid(Connection $connection): int
+    {
+        $info = (string) $connection->getPdo()->getAttribute(PDO::ATTR_SERVER_INFO);
 
         return (int) (sscanf($info, 'PID: %d')[0] ?? 0);
     }

@@ -6,6 +6,7 @@ namespace Vtq\Laravel;
 
 use Illuminate\Console\Events\CommandStarting;
 use Illuminate\Contracts\Events\Dispatcher;
+use Illuminate\Database\Events\ConnectionEstablished;
 use Illuminate\Database\Events\DatabaseRefreshed;
 use Illuminate\Database\Events\MigrationsStarted;
 use Illuminate\Database\Events\NoPendingMigrations;
@@ -113,6 +114,13 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
             $job = $event->job;
             if ($job instanceof VtqJob) {
                 $job->rememberError($event->exception);
+            }
+        });
+
+        // A query also reveals a session that has started without the first event, or after a failed connect.
+        $events->listen(function (ConnectionEstablished|QueryExecuted $event): void {
+            foreach ($this->consumers as $consumer) {
+                $consumer->presence->follow($event->connection);
             }
         });
 

@@ -6,6 +6,7 @@ namespace Vtq\Laravel\Tests;
 
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
+use PHPUnit\Framework\Attributes\TestWith;
 use Symfony\Component\Process\Process;
 use Vtq\Laravel\Tests\Jobs\ExpiringOverlap;
 use Vtq\Laravel\Tests\Jobs\ExpiringProbe;
@@ -36,6 +37,24 @@ final class PresenceTest extends Scenario
 
         $this->assertSame($this->isPooled() ? 'a' : 'a next', Notes::all());
         $this->assertStringContainsString($this->isPooled() ? 'If its worker has died' : 'vtq admitted', $this->log());
+    }
+
+    #[TestWith(['reconnect'])]
+    #[TestWith(['disconnect'])]
+    #[TestWith(['purge'])]
+    public function testPresenceFollowsANewConnection(string $action): void
+    {
+        $this->start(new ExpiringProbe('a', action: $action, timeout: 3600));
+        $this->waitUntil(fn () => DB::table('cache_locks')->max('expiration') < time());
+        ExpiringProbe::dispatch('while it runs');
+        $this->assertSame(1, Queue::size());
+        $this->assertFalse($this->isLostAfter('30 min'));
+        $this->runOneWorker();
+        $this->assertStringNotContainsString('vtq.fail', $this->log());
+
+        $this->kill();
+        ExpiringProbe::dispatch('next');
+        $this->assertSame($this->isPooled() ? 1 : 2, Queue::size());
     }
 
     public function testAKilledJobStaysUniqueWhileItHasItsLock(): void

@@ -39,10 +39,16 @@ class Probe implements ShouldQueue
 
     public function handle(): void
     {
+        match ($this->action) {
+            'reconnect' => DB::reconnect(),
+            'disconnect' => DB::disconnect(),
+            'purge' => DB::purge(),
+            default => null,
+        };
         Notes::add($this->name);
         match ($this->action) {
             null => null,
-            'wait' => $this->waitForGate(),
+            'wait', 'reconnect', 'disconnect', 'purge' => $this->waitForGate(),
             'wait in a transaction' => DB::transaction(function (): void {
                 Notes::add('uncommitted');
                 $this->waitForGate();
