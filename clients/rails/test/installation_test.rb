@@ -77,6 +77,24 @@ class InstallationTest < ApplicationTest
     assert_includes shell("bundle exec vtq-rails --once"), "config/recurring.yml is not read"
   end
 
+  def test_the_variable_of_solid_queue_skips_schedules_only_through_the_initializer
+    append("Gemfile", %(gem "fugit"\n))
+    append("config/application.rb", "module SolidQueue; end\n")
+    append("config/recurring.yml", "greeting: {class: GreetJob, args: Ann, schedule: every day}\n")
+    shell("bundle install --local && bin/rails generate vtq:install")
+
+    assert_includes runner('p ActiveSupport::ConfigurationFile.parse(ENV["SOLID_QUEUE_RECURRING_SCHEDULE"])'), "{}"
+    assert_includes shell("SOLID_QUEUE_SKIP_RECURRING=true bin/rails db:prepare"), "no schedule was changed"
+    assert_includes shell("SOLID_QUEUE_SKIP_RECURRING=false bin/rails db:prepare"), "added the schedule"
+
+    # Release 0.5.0 has generated these lines.
+    File.write("#{@root}/config/initializers/vtq.rb", <<~RUBY)
+      Rails.application.config.vtq.recurring = "config/recurring.yml"
+      ENV["SOLID_QUEUE_SKIP_RECURRING"] = "true"
+    RUBY
+    assert_includes shell("sed -i s/day/hour/ config/recurring.yml && bin/rails db:prepare"), "changed the schedule"
+  end
+
   def test_tests_with_the_test_adapter_need_no_program
     append("test/greet_test.rb", <<~RUBY)
       require "test_helper"

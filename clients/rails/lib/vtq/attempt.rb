@@ -18,6 +18,9 @@ module Vtq
       end
     end
 
+    # @return [Delivery]
+    attr_reader :delivery
+
     # @param delivery [Delivery]
     def initialize(delivery)
       @delivery = delivery

@@ -5,12 +5,27 @@
 #
 # Inside `module Vtq`, a command would find the gem's Delivery or Channel instead of the application's.
 class Vtq::CommandJob < ActiveJob::Base # rubocop:disable Style/ClassAndModuleChildren
+  # A schedule has sent a command that only a newer worker has.
+  class UnknownCommand < Vtq::Error; end
+
+  # The application may select vtq only in its own classes.
+  self.queue_adapter = :vtq
+  # A job of an unknown class also waits for about an hour.
+  retry_on UnknownCommand, wait: 30.seconds, attempts: 120
+
   # @param key [String]
   def perform(key)
     path = Vtq::Recurring.path
     command = Vtq::Recurring.document.entries.find { |entry| entry.key == key }&.command if path&.exist?
-    raise Vtq::Error, "the recurring jobs of this worker have no command named #{key.inspect}" unless command
+    raise missing(key) unless command
 
     eval(command, binding, "#{path} (#{key})") # rubocop:disable Security/Eval
+  end
+
+  private
+
+  def missing(key)
+    error = Vtq::Attempt.of(self)&.delivery&.scheduled? ? UnknownCommand : Vtq::Error
+    error.new("the recurring jobs of this worker have no command named #{key.inspect}")
   end
 end

@@ -20,6 +20,10 @@ module Vtq
       headers.fetch("vtq_redrives", 0)
     end
 
+    def scheduled?
+      headers.key?("vtq_schedule")
+    end
+
     # A move starts the count of deliveries again.
     def first?
       @frame["read_ct"] == 1 && !headers.key?("vtq_moved_from") && !headers.key?("vtq_redrives")

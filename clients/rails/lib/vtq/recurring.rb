@@ -6,6 +6,7 @@ module Vtq
   module Recurring
     USUAL_PATH = "config/recurring.yml"
     TASKS = %w[db:migrate db:migrate:primary db:prepare db:schema:load db:schema:load:primary].freeze
+    MAX_NAME_BYTES = 100
 
     LOCK = "SELECT pg_advisory_xact_lock(hashtextextended($1, 0))::text"
     ADD = <<~SQL
@@ -20,7 +21,7 @@ module Vtq
       )
     SQL
     REMOVE_OTHERS = <<~SQL
-      SELECT s.name, vtq.schedule_remove(s.name)
+      SELECT vtq.schedule_remove(s.name)
       FROM vtq.schedule_list() AS s
       WHERE starts_with(s.name, $1) AND NOT $2::jsonb ? s.name
     SQL
@@ -42,10 +43,11 @@ module Vtq
       def apply
         return unless path
         return warn("vtq: #{path} does not exist, so no schedule was changed") unless path.exist?
+        return warn("vtq: config.vtq.skip_recurring is set, so no schedule was changed") if skipped?
 
         declared = checked_entries(document)
-        changes = Database.with_connection { |connection| store(connection, declared.select(&:scheduled?)) }
-        changes.each { |change| ActiveRecord::Migration.write("vtq: #{change}") }
+        added, changes = Database.with_connection { |connection| store(connection, declared.select(&:scheduled?)) }
+        report(added, changes)
       end
 
       # @return [String, nil]
@@ -56,7 +58,36 @@ module Vtq
           "or to false if Solid Queue runs it."
       end
 
+      # @return [String, nil]
+      def missing_warning
+        return if !path&.exist? || skipped?
+
+        names = missing_names
+        "these schedules do not run until the next db:migrate: #{names.join(', ')}" if names.any?
+      rescue ActiveRecord::ActiveRecordError
+        # The database may be down, and a role with only the grant `work` cannot list schedules.
+        nil
+      rescue StandardError, ScriptError => e
+        "#{path} cannot be read: #{e.message}"
+      end
+
       private
+
+      def skipped?
+        setting = Rails.configuration.vtq.skip_recurring
+        ActiveModel::Type::Boolean.new.cast(setting.respond_to?(:call) ? setting.call : setting)
+      end
+
+      def missing_names
+        names = document.entries.select(&:scheduled?).map { name_of(_1) }
+        names.empty? ? [] : names - Database.with_connection { Snapshot.new(_1, prefix) }.schedules.keys
+      end
+
+      # A container with old code also migrates, and so can undo a deployment.
+      def report(added, changes)
+        added.each { |entry| ActiveRecord::Migration.write("vtq: added the schedule #{name_of(entry)}") }
+        changes.each { |change| warn "vtq: #{change}" }
+      end
 
       def checked_entries(document)
         document.warnings.each { |text| warn "vtq: #{text}" }
@@ -69,9 +100,10 @@ module Vtq
         connection.transaction(requires_new: true) do
           # Each web container may migrate at its start.
           Database.query(connection, LOCK, prefix)
+          before = Snapshot.new(connection, prefix)
           added = entries.select { |entry| about(entry) { add(connection, entry) } }
-          removed = Database.query(connection, REMOVE_OTHERS, prefix, JSON.generate(entries.map { name_of(_1) }))
-          added.map { "added the schedule #{name_of(_1)}" } + removed.map { "removed the schedule #{_1.first}" }
+          Database.query(connection, REMOVE_OTHERS, prefix, JSON.generate(entries.map { name_of(_1) }))
+          [added, before.changes_until(Snapshot.new(connection, prefix))]
         end
       end
 
@@ -87,7 +119,8 @@ module Vtq
       end
 
       def name_of(entry)
-        "#{prefix}#{entry.key}"
+        name = "#{prefix}#{entry.key}"
+        name.truncate_bytes(MAX_NAME_BYTES, omission: "--#{Digest::SHA256.hexdigest(name).first(12)}")
       end
 
       def label(entry)

@@ -21,6 +21,7 @@ module Vtq
       flags = [nil, *@arguments].each_cons(2).map { |flag, word| flag == "--queues" ? prepare_pools(word) : word }
       threads = Threads.new(@thread_counts, processes)
       [*threads.warnings, *declarations].each { |text| warning(text) }
+      PumaWorker.wait_for_turn
       Engine.new(Database.pool.db_config).start([*flags, "--spawn", RbConfig.ruby, @program], threads.environment)
     end
 
@@ -34,7 +35,7 @@ module Vtq
     # A class that is not loaded yet gets its warnings when it is enqueued.
     def declarations
       classes = ActiveJob::Base.descendants.select { |job_class| job_class.queue_adapter_name == "vtq" }
-      [*Declarations.warnings(classes), *Recurring.unread_warning]
+      [*Declarations.warnings(classes), *Recurring.unread_warning, *Recurring.missing_warning]
     end
 
     def warning(text)

@@ -62,6 +62,46 @@ class RecurringTest < Scenario
     assert_empty schedules
   end
 
+  def test_a_starting_worker_names_the_entries_that_are_not_stored
+    declare(entries("a"))
+    Vtq::Recurring.path.write(entries("a", "b"))
+
+    assert_includes run_once.log, "until the next db:migrate: rails/shop/b\n"
+  end
+
+  def test_a_change_is_reported_with_both_values_and_no_arguments
+    declare("a: {class: NoteJob, args: secret, schedule: 0 0 1 * *}\n#{entries('b', 'c')}")
+
+    assert_equal <<~TEXT, declare("a: {class: NoteJob, args: other, schedule: 0 0 * * *}\n#{entries('c', 'd')}")
+      vtq: changed the schedule rails/shop/a: cron from "0 0 1 * *" to "0 0 * * *", args (not shown)
+      vtq: removed the schedule rails/shop/b, which ran at "0 0 1 1 *"
+    TEXT
+  end
+
+  def test_a_new_command_waits_for_a_worker_that_has_it
+    create_queue(max_attempts: 1)
+    entry = %(added: {command: "Note.create!(text: 'ran')", queue: #{queue}, schedule: "@yearly"})
+    declare(entry)
+    run_schedule("added")
+    Vtq::Recurring.path.write("")
+    run_once
+    assert_equal ["deferred"], history("outcome").uniq
+
+    declare(entry)
+    column("SELECT vtq.run_now('#{queue}', 1)")
+    run_once
+    assert_equal ["ran"], notes
+  end
+
+  def test_long_names_are_shortened_and_stay_distinct
+    keys = ["a" * 89, "a" * 90, "a" * 91, "é" * 60]
+    declare(entries(*keys))
+
+    assert_empty declare(entries(*keys))
+    assert_equal 4, schedules.size
+    assert_includes schedules, "rails/shop/#{keys.first}"
+  end
+
   def test_an_invalid_entry_changes_nothing
     declare(entries("old"))
     {
@@ -97,9 +137,9 @@ class RecurringTest < Scenario
   end
 
   def test_surprising_entries_give_warnings
+    assert_empty declare("a: {class: NoteJob, schedule: every 15 minutes, description: Fine}")
     assert_match(/b in .* outside the section/, declare("development:\n  #{entries('a', 'b')}"))
     assert_match(/syntax error/, declare("a: {command: puts(1, schedule: every day}"))
-    assert_empty declare("a: {class: NoteJob, schedule: every 15 minutes, description: Fine}")
     assert_match(/does not keep that interval/, declare("a: {class: NoteJob, schedule: every 90 minutes}"))
     assert_match(/cron has no effect.*has no schedule/m, declare("a: {class: NoteJob, cron: every day}"))
     assert_match(/arg has no effect/, declare("a: {class: NoteJob, arg: 1, schedule: every day}"))

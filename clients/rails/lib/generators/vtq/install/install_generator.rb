@@ -10,6 +10,10 @@ module Vtq
     # Rails' own adapters stay, because an environment that has one runs no worker.
     OTHER_ADAPTER = /#{ASSIGNMENT}\K(?!.(?:test|inline|async|vtq)\b)(?::\w+|"\w+"|'\w+')/
     PRODUCTION_FILES = "config/{application,environments/production,initializers/**/*}.rb"
+    PUMA_FILES = "config/{puma,puma/*}.rb"
+    PUMA_PLUGIN = /^[^#\n]*\bplugin[ (]+\K(?::solid_queue\b|"solid_queue"|'solid_queue')/
+    # The lines of bin/jobs that Solid Queue generates, and those without an effect.
+    USUAL_LINE = %r{\A\s*(#.*|require\w* .(\S*/environment|solid_queue/cli).|SolidQueue::Cli\.start\(ARGV\))?\s*\z}
 
     desc "Makes vtq the adapter of Active Job, and lists the declarations that vtq does not honour."
     source_root File.expand_path("templates", __dir__)
@@ -31,8 +35,19 @@ module Vtq
     # @return [void]
     def create_command
       overwrite = files_with(/SolidQueue::Cli/, "bin/jobs").any? ? { force: true } : {}
+      list_lost_lines if overwrite.any?
       template "jobs", "bin/jobs", overwrite
       chmod "bin/jobs", 0o755 & ~File.umask, verbose: false
+    end
+
+    # @return [void]
+    def convert_puma_plugin
+      files_with(PUMA_PLUGIN, PUMA_FILES).each do |path|
+        gsub_file path, PUMA_PLUGIN, ":vtq"
+        # Only Solid Queue's plugin defines this method.
+        gsub_file path, /^[ \t]*\Ksolid_queue_mode\b/, "# solid_queue_mode", verbose: false
+        say "Puma now runs bin/jobs. To drain Solid Queue, run bin/rails solid_queue:start.", :yellow
+      end
     end
 
     # @return [void]
@@ -53,6 +68,12 @@ module Vtq
     end
 
     private
+
+    def list_lost_lines
+      lines = root.join("bin/jobs").read.scrub.lines(chomp: true).grep_v(USUAL_LINE)
+      say "bin/jobs loses these lines. Move what you need to an initializer, or to at_exit:", :yellow if lines.any?
+      lines.each { |line| say "    #{line}" }
+    end
 
     def root
       Pathname(destination_root)
