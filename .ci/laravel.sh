@@ -43,12 +43,17 @@ laravel_job() {
     php_step 'one job through the Laravel package' 3m "${run_laravel[@]}" job
 }
 
+# install_laravel_tools 12|13|debian  selects that source, and installs what the suites need.
+install_laravel_tools() {
+    local tools=(ca-certificates git pgbouncer php-{ast,curl,redis,sqlite3} redis-server unzip)
+    [[ $1 != debian ]] || tools+=(php-mockery phpunit)
+    select_laravel "$1"
+    step 'PHP in a tree of Debian' "$install_limit" "${install_php[@]}" "${tools[@]}"
+}
+
 # check_laravel PROGRAM 12|13|debian
 check_laravel() {
-    local tools=(ca-certificates git pgbouncer php-{ast,curl,redis,sqlite3} redis-server unzip)
-    [[ $2 != debian ]] || tools+=(php-mockery phpunit)
-    select_laravel "$2"
-    step 'PHP in a tree of Debian' "$install_limit" "${install_php[@]}" "${tools[@]}"
+    install_laravel_tools "$2"
     php_step "a new Laravel application ($2)" "$install_limit" clients/laravel/tests/create-app "$laravel_app" "$2"
     install_laravel_package "$1"
     # Phan comes from Packagist, and needs the types of the newest Laravel.

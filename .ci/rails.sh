@@ -28,16 +28,21 @@ rails_job() {
         pg_virtualenv -t "${in_frameworks_tree[@]}" clients/rails/test/one-job "$copy"
 }
 
-# test_rails PROGRAM
-test_rails() {
+# install_rails  installs what the suites need, and sets `in_rails_tree`.
+install_rails() {
     rails_packages rails ruby-{et-orbi,pg,raabro,sidekiq} puma postgresql pgbouncer
     # Debian 13 has dropped Fugit. It is pure Ruby, so the package of Debian 12 works there.
     step "Fugit from this machine's Debian" "$install_limit" env --chdir="$scratch" \
         sh -c 'apt-get -qq update && apt-get -qq download ruby-fugit && dpkg --extract ruby-fugit_*.deb fugit'
+    in_rails_tree+=(env GEM_PATH="$scratch/fugit/usr/share/rubygems-integration/all:")
+}
+
+# test_rails PROGRAM
+test_rails() {
+    install_rails
     # The tree cannot see a target directory outside the checkout.
     cp "$1" "$scratch/vtq"
-    step 'the Rails gem' 30m "${in_rails_tree[@]}" \
-        env GEM_PATH="$scratch/fugit/usr/share/rubygems-integration/all:" clients/rails/test/run "$scratch/vtq"
+    step 'the Rails gem' 30m "${in_rails_tree[@]}" clients/rails/test/run "$scratch/vtq"
 }
 
 stage_rails() {

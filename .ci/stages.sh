@@ -352,7 +352,10 @@ stage_compatibility() {
     packages base python node suites
     build_program
     step 'build cargo-semver-checks' 40m bash .ci/fetch-semver-checks "$cache"
-    step 'earlier releases: package tests, examples and Rust API' 180m env PATH="$cache/semver-checks/bin:$PATH" \
+    install_rails
+    install_laravel_tools debian
+    step 'earlier releases: package tests, examples and Rust API' 210m env PATH="$cache/semver-checks/bin:$PATH" \
+        IN_RAILS_TREE="${in_rails_tree[*]@Q}" IN_PHP_TREE="${in_php_tree[*]@Q}" \
         VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
 }
 

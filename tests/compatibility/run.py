@@ -14,6 +14,7 @@ import time
 sys.dont_write_bytecode = True
 
 import accepted
+import adapters
 import packages
 import rust
 from releases import RELEASES
@@ -24,6 +25,8 @@ PACKAGE_CHECKS = [*packages.LANGUAGES, *(f"released-{language}" for language in 
 def check(release: str, language: str, url: str) -> accepted.Report:
     if language == "rust":
         return rust.compare(release)
+    if language in adapters.CHECKS:
+        return adapters.test(release, language)
     if language in packages.LANGUAGES:
         return packages.test(release, language, url)
     return packages.test_released(release, language.removeprefix("released-"), url)
@@ -32,20 +35,23 @@ def check(release: str, language: str, url: str) -> accepted.Report:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--release", choices=RELEASES, help="default: each of them")
-    parser.add_argument("--language", nargs="+", choices=[*PACKAGE_CHECKS, "rust"], help="default: each of them")
+    languages = [*PACKAGE_CHECKS, *adapters.CHECKS, "rust"]
+    parser.add_argument("--language", nargs="+", choices=languages, help="default: each of them")
     arguments = parser.parse_args()
     checks = [(release, language) for release in RELEASES for language in PACKAGE_CHECKS]
+    checks += [(release, language) for release in adapters.RELEASES for language in adapters.CHECKS]
     # The crates of each release were compared with those of the one before it.
     checks.append((next(iter(RELEASES)), "rust"))
     checks = [(r, lang) for r, lang in checks if arguments.release in (None, r)]
     checks = [(r, lang) for r, lang in checks if not arguments.language or lang in arguments.language]
     if not checks:
-        parser.error("the Rust crates are compared with the latest release only")
+        parser.error(f"release {arguments.release} has no such check: see the table in tests/README.md")
 
     differences = accepted.load()
     has_problems = False
     with contextlib.ExitStack() as stack:
-        url = stack.enter_context(packages.server()) if arguments.language != ["rust"] else ""
+        needs_server = any(language in PACKAGE_CHECKS for _, language in checks)
+        url = stack.enter_context(packages.server()) if needs_server else ""
         for release, language in checks:
             started = time.monotonic()
             report = check(release, language, url)
