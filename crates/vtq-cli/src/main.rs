@@ -7,6 +7,8 @@ mod cmd;
 mod development;
 mod environment;
 mod exit;
+#[cfg(target_os = "linux")]
+mod huge_pages;
 mod input;
 mod interrupt;
 mod log;
@@ -35,8 +37,8 @@ use crate::output::{BrokenPipe, clean_lines, print, print_error};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // Huge pages would double an idle worker's memory. The feature `no_thp` would disable them for all child processes too.
-    mimalloc::option_set_enabled(mimalloc::sys::mi_option_allow_thp, false);
+    #[cfg(target_os = "linux")]
+    huge_pages::restore();
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     name_service::use_built_in_sources();
     panic::set_hook(Box::new(|panic| {
