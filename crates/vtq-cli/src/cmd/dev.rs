@@ -48,7 +48,7 @@ pub(super) async fn run(output: Output, args: DevArgs) -> anyhow::Result<Exit> {
     if let Err(error) = prepared {
         tracing::warn!("{error}");
     }
-    command::exec(&session, &framework::command_url(&project, &session).await, program, arguments)
+    command::exec(&session, framework::variables(&project, &session).await, program, arguments)
 }
 
 fn choose_project(args: &DevArgs) -> anyhow::Result<Project> {

@@ -102,8 +102,10 @@ fn go_and_rails_get_urls_that_suit_them() {
     let url = || stdout_of(&mut machine.dev(&["--", "printenv", "DATABASE_URL"]));
     let server = url().strip_suffix("/dev").unwrap().to_owned();
 
-    assert_eq!(stdout_of(&mut machine.dev(&["--", "printenv", "PGSSLMODE"])), "disable");
+    let ssl_mode = || stdout_of(&mut machine.dev(&["--", "sh", "-c", "echo ${PGSSLMODE:-unset}"]));
+    assert_eq!(ssl_mode(), "unset");
     fs::write(machine.directory("my shop").join("go.mod"), "").unwrap();
+    assert_eq!(ssl_mode(), "disable");
     assert!(banner().ends_with("/dev?sslmode=disable'"));
 
     let configuration = machine.directory("my shop/config").join("database.yml");

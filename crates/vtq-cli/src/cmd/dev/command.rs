@@ -36,7 +36,7 @@ const NOT_FOUND: u8 = 127;
 /// Returns only if the command cannot start.
 pub(super) fn exec(
     session: &Session,
-    url: &str,
+    variables: Vec<(&str, String)>,
     program: &OsStr,
     arguments: &[OsString],
 ) -> anyhow::Result<Exit> {
@@ -48,10 +48,8 @@ pub(super) fn exec(
     }
     let error = command
         .args(arguments)
-        .env("DATABASE_URL", url)
+        .envs(variables)
         .envs(session.variables_for(database::NAME))
-        // The server has no TLS, which Go's lib/pq requires by default.
-        .env("PGSSLMODE", "disable")
         .env(PORT_VARIABLE, session.port().to_string())
         .env("PATH", search_path(session)?)
         .exec();

@@ -28,8 +28,18 @@ pub(super) fn instructions(project: &Project, session: &Session) -> String {
     }
 }
 
+/// Returns the variables of a command that depend on the framework.
+pub(super) async fn variables(project: &Project, session: &Session) -> Vec<(&'static str, String)> {
+    let mut variables = vec![("DATABASE_URL", command_url(project, session).await)];
+    // Go's lib/pq requires TLS by default. Other projects keep their default, which also applies to remote servers.
+    if find(project, "go.mod").is_some() {
+        variables.push(("PGSSLMODE", "disable".to_owned()));
+    }
+    variables
+}
+
 /// Returns a command's DATABASE_URL. In Rails, a database in it would override that of the test environment too.
-pub(super) async fn command_url(project: &Project, session: &Session) -> String {
+async fn command_url(project: &Project, session: &Session) -> String {
     let Some(file) = find(project, RAILS_CONFIGURATION) else { return session.url_for(NAME) };
     let names_database = fs::read_to_string(file).unwrap_or_default().lines().any(|line| {
         line.split_whitespace().take(2).map(|word| word.trim_matches(['"', '\''])).eq(["database:", NAME])
