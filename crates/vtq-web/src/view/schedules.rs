@@ -109,7 +109,7 @@ fn row((schedule, last): &Row, params: &Params, visitor: &Visitor) -> Markup {
         tr {
             td { a.m href=(page_of(schedule).url("/schedules")) { (schedule.name) } }
             td { (super::queue_link(&schedule.queue)) }
-            td { span.m { (schedule.cron) } " " (schedule.timezone) }
+            td { span.m { (vtq::schedule::readable(&schedule.cron)) } " " (schedule.timezone) }
             td.z[next.is_none()] data-l="next" { (next.as_deref().unwrap_or("–")) }
             td.z[schedule.last_tick_at.is_none()] data-l="last" { (schedule.last_tick_at.map_or_else(|| "–".to_owned(), |at| clock.when(at))) }
             td.z[last.outcome.is_none()] data-l="outcome" {

@@ -18,7 +18,7 @@ pub(crate) fn view(schedule: &ScheduleInfo, runs: &[Run], params: &Params, visit
             @else { "Runs of " bdi { (name) } }
         }
         p.lead {
-            "Sends to " (queue_link(&schedule.queue)) " on the schedule " b.m { (schedule.cron) } " (" (schedule.timezone) ")."
+            "Sends to " (queue_link(&schedule.queue)) " on the schedule " b.m { (vtq::schedule::readable(&schedule.cron)) } " (" (schedule.timezone) ")."
             @if let Some(next) = next_run(schedule, &visitor.clock) { br; "Next run: " (next) }
             br; "State: " (state(schedule, &visitor.clock))
         }
