@@ -202,15 +202,21 @@ impl<'a> Runner<'a> {
     async fn in_transaction(&mut self, step: &Step) -> Result<(Next, i32)> {
         let failed = |error| Error::db(WHAT, &error);
         let tx = self.client.start_transaction().await.map_err(failed)?;
-        let pid = call::value(&tx, WHAT, "SELECT pg_backend_pid()", &[]).await?;
+        let mut pid = 0;
+        let observation = async {
+            pid = call::value(&tx, WHAT, "SELECT pg_backend_pid()", &[]).await?;
+            Err(self.waits.observe(pid).await)
+        };
         let mut report = self.report.clone();
         let work = async {
             begin_step(&tx, LONG_WAIT, self.owner.as_ref(), step).await?;
             step.run(&tx, self.options.is_pgmq_wanted, &mut report).await
         };
         let next = tokio::select! {
+            // The request for the process ID must precede the wait for a lock.
+            biased;
+            failure = observation => failure,
             next = work => next,
-            error = self.waits.observe(pid) => Err(error),
         };
         match next {
             Ok(Next::Plan { .. }) => tx.rollback().await.map_err(failed)?,
