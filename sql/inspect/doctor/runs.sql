@@ -25,7 +25,19 @@ BEGIN
     IF names = '{}' THEN
         RETURN;
     END IF;
-    FOR run IN SELECT o.* FROM vtq.schedule_outcomes() AS o WHERE o.outcome IN ('dead', 'missed') AND o.name = ANY (names) LIMIT 20 LOOP
+    FOR run IN
+        WITH failed AS MATERIALIZED (
+            SELECT o.* FROM vtq.schedule_outcomes() AS o WHERE o.outcome IN ('dead', 'missed') AND o.name IN (SELECT unnest(names))
+        )
+        -- The first names keep their alerts firing, and the latest failures are never hidden by old ones.
+        SELECT u.*
+        FROM (
+            (SELECT f.* FROM failed AS f ORDER BY f.name COLLATE "C" LIMIT 20)
+            UNION
+            (SELECT f.* FROM failed AS f ORDER BY f.due_at DESC, f.name COLLATE "C" LIMIT 20)
+        ) AS u
+        ORDER BY u.name COLLATE "C"
+    LOOP
         severity := 'warning';
         object := format('schedule %s', run.name);
         IF run.outcome = 'dead' THEN

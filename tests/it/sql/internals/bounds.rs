@@ -9,7 +9,7 @@ use crate::sql::session::{Session, buffers, seed};
 fn send(prefix: &str, key_ct: u32, each: u32, arguments: &str) -> String {
     format!(
         "SELECT count(*) FROM generate_series(1, {each}) AS i, LATERAL (
-            SELECT vtq.send_batch('q', array_agg(to_jsonb(i)), group_keys => array_agg('{prefix}' || 10000 + n){arguments})
+            SELECT vtq.send_batch('q', array_agg(to_jsonb(i + n)), group_keys => array_agg('{prefix}' || 10000 + n){arguments})
             FROM generate_series(1, {key_ct}) AS n
         ) AS sent;"
     )

@@ -90,3 +90,15 @@ async fn summary_reads_back_only_to_the_newest_success() {
     assert_eq!(s.value::<String>("SELECT outcome FROM vtq.schedule_outcomes()").await, "done");
     assert!(buffers(&s, "SELECT vtq.schedule_outcomes()").await < without_success / 2);
 }
+
+#[tokio::test]
+async fn doctor_reports_a_new_failure_behind_many_old_ones() {
+    let s = burst().await;
+    s.run(
+        "INSERT INTO vtq._tick (name, tick_at, queue, sent_at, reason)
+        SELECT name, coalesce(last_sent_at, now()), queue, now(), 'missed' FROM vtq._schedule",
+    )
+    .await;
+
+    assert_eq!(s.count("vtq._doctor_runs('{q}') WHERE object = 'schedule s'").await, 1);
+}
