@@ -97,19 +97,15 @@ $$;
 --   skipped   the isolations of the suspects to pass over
 --   has_extra_processes   as in vtq._isolation
 --   returns  argument, so that the call can be an argument of the main function and runs before it
+-- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._limit_suspects(argument integer, skipped text[], has_extra_processes boolean)
-RETURNS integer
-LANGUAGE plpgsql
-SET search_path = pg_catalog
+RETURNS integer LANGUAGE sql
 AS $$
-DECLARE
-    -- Unlike PERFORM, an assignment needs no query plan.
-    ignored text;
-BEGIN
-    ignored := set_config('vtq.skipped_isolations', skipped::text, true);
-    ignored := set_config('vtq.has_extra_processes', has_extra_processes::text, true);
-    RETURN argument;
-END;
+    SELECT CASE
+        WHEN set_config('vtq.skipped_isolations', skipped::text, true) <> ''
+            AND set_config('vtq.has_extra_processes', has_extra_processes::text, true) <> ''
+        THEN argument
+    END
 $$;
 
 -- vtq._skipped_isolations: the argument of vtq._limit_suspects; null for a reader that has not called it.

@@ -21,6 +21,8 @@ DECLARE
     now_position bigint := vtq._position_at(at);
     setting record;
     candidates text[];
+    candidate text;
+    tried text[] := '{}';
     lanes text[];
     arrivals record;
     last record;
@@ -49,14 +51,16 @@ BEGIN
     FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
 
     -- This repeats only if other sessions have locked a needed row in each lane.
-    WHILE ids = '{}' AND candidates <> '{}' LOOP
+    WHILE ids = '{}' LOOP
         -- 1. Lock up to 40 lanes. Each lock is held until the commit, and the server's lock table holds only a few thousand.
         lanes := '{}';
-        WHILE cardinality(lanes) < 40 AND candidates <> '{}' LOOP
-            IF pg_try_advisory_xact_lock(hashtextextended('vtq.lane.QUEUE.' || candidates[1], 0)) THEN
-                lanes := lanes || candidates[1];
+        FOREACH candidate IN ARRAY candidates LOOP
+            CONTINUE WHEN candidate = ANY (tried);
+            tried := tried || candidate;
+            IF pg_try_advisory_xact_lock(hashtextextended('vtq.lane.QUEUE.' || candidate, 0)) THEN
+                lanes := lanes || candidate;
+                EXIT WHEN cardinality(lanes) = 40;
             END IF;
-            candidates := array_remove(candidates, candidates[1]);
         END LOOP;
         IF lanes = '{}' OR NOT vtq._sees_all() THEN
             RETURN;

@@ -72,12 +72,18 @@ BEGIN
             lanes := lanes || next_lane;
         END IF;
         has_wrapped := has_wrapped OR next_lane IS NULL;
-        -- A lane's first entry is its earliest. Stop at the next one that is due, or after 250 that are not.
+        -- A lane's first entry is its earliest.
+        SELECT m.lane, m.msg_id, m.arrives_at <= at INTO next_lane, next_id, is_due FROM vtq."QUEUE" AS m
+        WHERE vtq._is_arriving(m) AND m.lane > coalesce(next_lane, '')
+        ORDER BY m.lane, m.arrives_at
+        LIMIT 1;
+        CONTINUE WHEN is_due IS NOT FALSE;
+        -- Stop at the next entry that is due, or after 250 that are not.
         SELECT e.lane, e.msg_id, e.arrives_at <= at INTO next_lane, next_id, is_due
         FROM (
             SELECT m.lane, m.msg_id, m.arrives_at, row_number() OVER (ORDER BY m.lane, m.arrives_at ROWS UNBOUNDED PRECEDING) AS n
             FROM vtq."QUEUE" AS m
-            WHERE vtq._is_arriving(m) AND m.lane > coalesce(next_lane, '')
+            WHERE vtq._is_arriving(m) AND m.lane > next_lane
             ORDER BY m.lane, m.arrives_at
             LIMIT 250
         ) AS e

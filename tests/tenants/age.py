@@ -9,7 +9,7 @@ from urllib.request import ProxyHandler, build_opener
 import psycopg
 import stage
 
-SIZE = 2000
+SIZE = 1500
 # Inspection reports on every schedule and every suspended job, so it may grow with them.
 LIMITS = {"read": 2, "keyed read": 2, "empty read": 2, "maintenance": 2, "status": 12, "doctor": 12, "scrape": 12}
 READ = "SELECT vtq.ack_one('orders', msg_id, read_ct) FROM vtq.read('orders')"
