@@ -5,8 +5,8 @@ use vtq::{MigrateReport, Vtq};
 use vtq_tests::TestDb;
 
 use super::dumps::{
-    Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_8, FORMAT_9, FORMAT_10, FORMATS,
-    RELEASE_0_2_0, restore,
+    Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11,
+    FORMATS, RELEASE_0_2_0, restore,
 };
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
@@ -127,6 +127,18 @@ async fn data_of_format_5_is_usable() {
         ["0"],
         "the orphan is cancelled"
     );
+}
+
+#[tokio::test]
+async fn data_of_format_11_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_11).await;
+    let stored = "SELECT concat_ws(' ', r.last_error ->> 'error_class', w.lease_duration, c.scan)
+        FROM vtq._result AS r JOIN vtq._cursor AS c USING (queue), vtq._worker AS w WHERE w.worker_id = 'laravel'";
+    assert_eq!(values(&client, stored).await, ["Declined 01:00:00 lanes"]);
+
+    client.batch_execute(&"SELECT vtq.read('tenants', '1 hour', 250);".repeat(7)).await.unwrap();
+
+    assert_eq!(values(&client, "SELECT count(*)::text FROM vtq.tenants WHERE read_ct > 0").await, ["249"]);
 }
 
 #[tokio::test]

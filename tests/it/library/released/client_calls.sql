@@ -35,6 +35,7 @@ SELECT * FROM vtq._keep_index_partial(NULL::text);
 SELECT * FROM vtq._kind_totals();
 SELECT * FROM vtq._last_suspension(NULL::text, NULL::bigint);
 SELECT * FROM vtq._length(NULL::text);
+SELECT * FROM vtq._limit_suspects(NULL::integer, NULL::text[], NULL::boolean);
 SELECT * FROM vtq._locked(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._lost_queues();
 SELECT * FROM vtq._older_workers(NULL::text);
@@ -88,6 +89,7 @@ SELECT is_enabled, has_messages, after_ready_at, after_msg_id FROM vtq._breaker_
 SELECT key_hash, home FROM vtq._pin_keys(NULL::text[]);
 SELECT msg_id, ending FROM vtq._endings(NULL::text, NULL::bigint[], NULL::integer[]);
 SELECT msg_id, explanation FROM vtq._explain_many(NULL::text, NULL::bigint[]);
+SELECT msg_id, isolation, unstarted_ct, has_crashed_alone, expires_in FROM vtq._describe_suspects(NULL::text, NULL::bigint[], NULL::boolean, NULL::boolean);
 SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys(NULL::text, NULL::bigint[]);
 SELECT msg_id, key, has_lane, key_limit, due_since, earlier_run FROM vtq._describe_deliveries(NULL::text, NULL::bigint[], NULL::boolean);
 SELECT msg_id, outcome, took, error_class, error_message FROM vtq._retry_outcomes(NULL::text, NULL::bigint[]);
