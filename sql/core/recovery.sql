@@ -8,14 +8,14 @@
 -- A worker has at most one message with the isolation only_suspect or worker. Its reads pass over the others, which stay
 -- unleased and keep their place.
 
--- vtq._isolation: what a suspect has for itself while it runs.
+-- vtq._suspect_isolation: what a suspect has for itself while it runs.
 --   lapsed_ct    how many deliveries in a row have ended with their worker
 --   crash_ct     how many handler processes have crashed while they ran it
 --   charged_ct   how many deliveries count toward max_attempts, including this one
 --   has_extra_processes   whether the worker can start a handler process for a suspect
 --   returns  none · process: an extra process · only_suspect: it runs beside ordinary messages · worker: nothing else runs
 -- A plain SQL expression without SET, so that the planner inlines it.
-CREATE OR REPLACE FUNCTION vtq._isolation(
+CREATE OR REPLACE FUNCTION vtq._suspect_isolation(
     lapsed_ct integer, crash_ct integer, charged_ct bigint, max_attempts integer, has_extra_processes boolean
 )
 RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
@@ -34,7 +34,7 @@ AS $$
     END
 $$;
 
--- vtq._isolation_sql: vtq._isolation of a queued message, from its row and its history.
+-- vtq._isolation_sql: vtq._suspect_isolation of a queued message, from its row and its history.
 --   is_next   true: of the next delivery of a visible message; false: of the current delivery
 --   returns  SQL about a row m of the queue
 --   index    primary key of vtq.<queue>_attempts
@@ -48,7 +48,7 @@ SET search_path = pg_catalog
 AS $$
 BEGIN
     RETURN format($sql$CASE WHEN m.is_suspect OR %2$L AND vtq._may_have_crashed_worker(m) THEN (
-        SELECT vtq._isolation(
+        SELECT vtq._suspect_isolation(
             h.lapsed_ct, m.crash_ct, vtq._attempt(m)::bigint + m.unstarted_ct + %2$L::boolean::integer,
             coalesce(m.max_attempts, %3$s), %4$L
         )
@@ -95,7 +95,7 @@ $$;
 
 -- vtq._limit_suspects: tells this transaction's reads which suspects their worker can take.
 --   skipped   the isolations of the suspects to pass over
---   has_extra_processes   as in vtq._isolation
+--   has_extra_processes   as in vtq._suspect_isolation
 --   returns  argument, so that the call can be an argument of the main function and runs before it
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._limit_suspects(argument integer, skipped text[], has_extra_processes boolean)

@@ -101,7 +101,7 @@ fn borrow_kind(headers: &RawValue) -> Option<Cow<'_, str>> {
     serde_json::from_str::<Headers<'_>>(headers.get()).ok().map(|headers| headers.vtq_kind)
 }
 
-/// What a message has for itself while it runs, in ascending order. `vtq._isolation` decides it.
+/// What a message has for itself while it runs, in ascending order. `vtq._suspect_isolation` decides it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Isolation {
     None,

@@ -162,7 +162,6 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (17, "keep_rates_and_dead_counts"),
             (18, "record_worker_states"),
             (19, "record_schedule_outcomes"),
-            (20, "add_cursors"),
             (21, "record_errors_and_presence"),
         ]
     );
