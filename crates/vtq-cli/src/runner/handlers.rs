@@ -134,7 +134,7 @@ fn runner(
         }
         (_, _, Some(address)) => {
             let post = Post::new(address, args.finals.clone().unwrap_or_default(), shutdown.clone())?;
-            let post = if args.once { post } else { post.wait_for_receiver(log) };
+            let post = if args.once { post } else { post.wait_for_receiver() };
             (format!("--url {}", post.origin()), Runner::Post(post))
         }
         (None, None, None) => anyhow::bail!("one of --exec, --pipe or --url is required"),

@@ -1,6 +1,7 @@
 //! `--url`: a POST per message.
 
 mod outage;
+mod probe;
 mod response;
 mod retry_after;
 mod secrets;
@@ -10,17 +11,14 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use axum::body::Bytes;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, ClientBuilder, RequestBuilder, Url, redirect};
-use tokio::time::timeout;
+use reqwest::{Client, ClientBuilder, Url, redirect};
 use vtq::worker::{Availability, Outcome};
 use vtq::{Context, Failure, Message, events};
 
 use self::outage::Outage;
 use self::response::HttpResponse;
 use self::secrets::Secrets;
-use super::log::{Line, Log};
 use super::run_result::{self, RunResult};
 use super::shutdown::Shutdown;
 use crate::args::secret::Secret;
@@ -35,8 +33,10 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(4);
 /// Common servers and proxies, such as nginx and Apache, reject a header line of more than 8 KiB.
 const MAX_HEADER_BYTES: usize = 8000;
-/// The time between the connections of a last attempt that waits for its receiver.
+/// How long a refused last attempt keeps its slot, so that the worker never spins through the backlog.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+/// The time between the connections that test whether the receiver has started.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Posts each message.
 #[derive(Clone)]
@@ -48,8 +48,7 @@ pub(super) struct Post {
     shutdown: Shutdown,
     pub(super) availability: Availability,
     outage: Outage,
-    /// Set if last attempts wait for a receiver that may be starting.
-    wait_log: Option<Log>,
+    waits_for_receiver: bool,
 }
 
 // `Debug` is not derived, because the URL may contain a secret.
@@ -82,13 +81,13 @@ impl Post {
             shutdown,
             availability: Availability::default(),
             outage: Outage::default(),
-            wait_log: None,
+            waits_for_receiver: false,
         })
     }
 
     /// Keeps last attempts for a receiver that may still be starting.
-    pub(super) fn wait_for_receiver(self, log: &Log) -> Self {
-        Self { wait_log: Some(log.clone()), ..self }
+    pub(super) fn wait_for_receiver(self) -> Self {
+        Self { waits_for_receiver: true, ..self }
     }
 
     /// Returns the URL's origin. It omits the credentials, path and query, which may contain secrets.
@@ -101,73 +100,60 @@ impl Post {
             Ok(headers) => headers,
             Err(error) => return RunResult::failed("headers", Failure::permanent(error.to_string())),
         };
-        // Earlier attempts fail as usual, so that their backoff and the circuit breaker apply.
-        let may_wait = self.wait_log.is_some() && message.attempt >= context.max_attempts();
-        let has_refund = message.lease.read_ct > message.attempt;
-        let body = Bytes::from(Box::<str>::from(message.body).into_string());
-        let mut has_waited = false;
-        loop {
-            let request = self.client.post(self.url.clone()).headers(headers.clone()).body(body.clone());
-            let asked_at = Instant::now();
-            let error = match self.exchange(request, context).await {
-                Ok(result) => return result,
-                // A receiver in the same container or pod is stopped together with the worker.
-                Err(_) if self.shutdown.has_begun() => return self.shutdown.release(),
-                Err(error) => error.without_url(),
-            };
-            if !is_refusal(&error) {
-                return self.no_answer(&error);
-            }
-            let may_be_starting = self.outage.note_refusal(Instant::now());
-            if !(may_be_starting && may_wait) {
-                // Another worker may reach its receiver. Each delivery uses a token of a rate limit, so one is enough.
-                return if has_waited && !has_refund { self.released() } else { self.no_answer(&error) };
-            }
-            context.excuse(asked_at.elapsed() + REFUSAL_PAUSE);
-            self.report_wait(context);
-            if timeout(REFUSAL_PAUSE, self.shutdown.begun()).await.is_ok() {
-                return self.released();
-            }
-            has_waited = true;
-        }
-    }
-
-    /// Sends a request. The error means that there was no response.
-    async fn exchange(&self, request: RequestBuilder, context: &Context) -> reqwest::Result<RunResult> {
-        let cancelled =
-            |cause| RunResult::cancelled(cause, &format!("{} did not respond to the request", self.origin()));
-        if let Some(cause) = context.cancelled() {
-            return Ok(cancelled(cause));
-        }
+        let may_wait = self.waits_for_receiver && message.attempt >= context.max_attempts();
+        let body = Box::<str>::from(message.body).into_string();
+        let request = self.client.post(self.url.clone()).headers(headers).body(body);
         let exchange = async {
-            let response = HttpResponse::read(request.send().await?, &self.secrets, context).await;
-            self.availability.set_available();
-            self.outage.end();
-            Ok(response.classify(&self.finals))
+            Ok::<_, reqwest::Error>(HttpResponse::read(request.send().await?, &self.secrets, context).await)
         };
-        tokio::select! {
+        let answer = tokio::select! {
             biased;
-            result = exchange => result,
-            cause = context.until_cancelled() => Ok(cancelled(cause)),
+            answer = exchange => answer,
+            cause = context.until_cancelled() => {
+                return RunResult::cancelled(cause, &format!("{} did not respond to the request", self.origin()));
+            }
+        };
+        match answer {
+            Ok(answer) => {
+                self.availability.set_available();
+                self.outage.end();
+                answer.classify(&self.finals)
+            }
+            // A receiver in the same container or pod is stopped together with the worker.
+            Err(_) if self.shutdown.has_begun() => self.shutdown.release(),
+            // Earlier attempts fail as usual, so that their backoff and the circuit breaker apply.
+            Err(error) if is_refusal(&error) && self.outage.note_refusal(Instant::now()) && may_wait => {
+                self.release_after_refusal(context).await
+            }
+            Err(error) => self.no_answer(&error.without_url()),
         }
     }
 
-    fn refusal(&self) -> String {
-        format!("{} refuses connections", self.origin())
-    }
-
-    fn report_wait(&self, context: &Context) {
-        let refusal = self.refusal();
-        self.availability.set_error(&refusal, Instant::now());
-        if let Some(log) = self.wait_log.as_ref().filter(|_| self.outage.needs_warning()) {
-            let (queue, id) = (context.queue(), context.lease().id);
-            let text = format!("{queue}/{id}: {refusal}; last attempts wait for up to a minute");
-            log.emit(Line::new(events::NOT_STARTED, text));
+    /// Each delivery uses a token of a rate limit, so the worker reads nothing while the receiver may be starting.
+    /// It holds no lease meanwhile: other workers can take the messages, and a pause or an expiry still applies.
+    async fn resume_reads_when_listening(self, reason: String) {
+        while probe::is_refused(&self.url).await && self.outage.note_refusal(Instant::now()) {
+            self.availability.set_error(&reason, Instant::now());
+            tokio::time::sleep(PROBE_INTERVAL).await;
         }
+        self.availability.set_reads_paused(false);
     }
 
-    fn released(&self) -> RunResult {
-        RunResult::other("cannot connect", Outcome::Released { reason: Some(self.refusal()) })
+    async fn release_after_refusal(&self, context: &Context) -> RunResult {
+        let reason = format!("{} refuses connections", self.origin());
+        let is_first = self.outage.needs_warning();
+        self.availability.set_error(&reason, Instant::now());
+        if !self.availability.set_reads_paused(true) {
+            tokio::spawn(self.clone().resume_reads_when_listening(reason.clone()));
+        }
+        context.excuse(REFUSAL_PAUSE);
+        let _ = tokio::time::timeout(REFUSAL_PAUSE, self.shutdown.begun()).await;
+        let warning = is_first
+            .then(|| (events::NOT_STARTED, format!("{reason}; last attempts wait for up to a minute")));
+        RunResult {
+            warning,
+            ..RunResult::other("cannot connect", Outcome::Released { reason: Some(reason) })
+        }
     }
 
     /// Builds the failure for a request without a response. The causes reveal no more of the URL than the host.

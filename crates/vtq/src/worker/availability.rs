@@ -1,5 +1,6 @@
 //! Whether the handler of a worker pool can be started or reached. Only the handlers of `vtq start` report that.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,10 @@ const OUTDATED_AFTER: Duration = Duration::from_secs(300);
 
 /// Receives the errors of a handler that cannot be started or reached. Clones share the state.
 #[derive(Debug, Clone, Default)]
-pub struct Availability(Arc<Mutex<Option<Unavailable>>>);
+pub struct Availability {
+    errors: Arc<Mutex<Option<Unavailable>>>,
+    are_reads_paused: Arc<AtomicBool>,
+}
 
 /// The errors since the handler was last available.
 #[derive(Debug, Clone)]
@@ -26,24 +30,33 @@ pub(crate) struct Unavailable {
 impl Availability {
     /// Records an error, which must not quote a payload.
     pub fn set_error(&self, error: &str, now: Instant) {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.errors);
         let since = state.as_ref().map_or(now, |earlier| earlier.since);
         *state = Some(Unavailable { since, error: clean(error), last_at: now });
     }
 
     /// Records that the handler has started or responded.
     pub fn set_available(&self) {
-        *lock(&self.0) = None;
+        *lock(&self.errors) = None;
     }
 
     /// Returns the time of the first error since the handler was last available.
     pub fn unavailable_since(&self) -> Option<Instant> {
-        lock(&self.0).as_ref().map(|state| state.since)
+        lock(&self.errors).as_ref().map(|state| state.since)
+    }
+
+    /// Pauses or resumes the reads of the handler's worker pools. Returns whether they were paused.
+    pub fn set_reads_paused(&self, are_paused: bool) -> bool {
+        self.are_reads_paused.swap(are_paused, Ordering::Relaxed)
+    }
+
+    pub(crate) fn are_reads_paused(&self) -> bool {
+        self.are_reads_paused.load(Ordering::Relaxed)
     }
 
     /// Returns what the database should have.
     pub(crate) fn report(&self, now: Instant) -> Option<Unavailable> {
-        let state = lock(&self.0).clone()?;
+        let state = lock(&self.errors).clone()?;
         (state.last_at >= state.since + REPORT_AFTER && now < state.last_at + OUTDATED_AFTER).then_some(state)
     }
 }

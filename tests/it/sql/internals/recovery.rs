@@ -38,7 +38,8 @@ async fn rule_depends_on_expired_leases_crashes_and_attempts() {
         ("1, 2, 1, 1", "worker", "worker"),
         ("2, 2, 1, 5", "only_suspect", "worker"),
     ] {
-        let rule = format!("SELECT vtq._suspect_isolation({arguments}, p) FROM unnest('{{t,f}}'::boolean[]) AS p");
+        let rule =
+            format!("SELECT vtq._suspect_isolation({arguments}, p) FROM unnest('{{t,f}}'::boolean[]) AS p");
         assert_eq!(s.values::<String>(&rule).await, [with_processes, without], "{arguments}");
     }
 }

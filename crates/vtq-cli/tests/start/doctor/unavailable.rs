@@ -49,14 +49,18 @@ async fn receiver_that_starts_late_is_reported_and_gets_a_job_with_one_attempt()
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}/", socket.local_addr().unwrap());
     let receive = async {
-        let (mut stream, _) = socket.listen(1).unwrap().accept().await.unwrap();
-        stream.read_u8().await.unwrap();
+        site.until("SELECT read_ct = 1 AND vt <= now() FROM vtq.q").await;
+        let listener = socket.listen(2).unwrap();
+        let mut stream = listener.accept().await.unwrap().0;
+        while stream.read_u8().await.is_err() {
+            stream = listener.accept().await.unwrap().0;
+        }
         stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").await.unwrap();
         stream.read_to_end(&mut Vec::new()).await.unwrap();
     };
 
     fails_until_repaired(&site, &["--url", &url], "refuses connections", receive).await;
-    assert_eq!(site.world.count("vtq.q_archive WHERE read_ct = 1").await, 1);
+    assert_eq!(site.world.count("vtq.q_archive WHERE read_ct = 2").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

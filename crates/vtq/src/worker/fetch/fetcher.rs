@@ -15,6 +15,7 @@ use crate::worker::lending::{Lender, Loan};
 use crate::worker::log;
 use crate::worker::mutex::lock;
 use crate::worker::run::feed;
+use crate::worker::shared::slots::Slots;
 use crate::worker::shared::state::Shared;
 use crate::worker::shared::wake::News;
 use crate::worker::shared::wake::WakeReason::{self, HasNews, Missed, Recorded, SlotFree};
@@ -158,16 +159,20 @@ impl<'a> Fetcher<'a> {
             Status { has_room: has_room[served.source.capsule], load, has_leases, workers, rank, retry_at }
         };
         self.planner.update(is_listening, status, shared.take_heard(), now);
-        if !shared.may_read() && shared.deliveries().len() == 0 {
+        if (!shared.may_read() || self.has_paused_pool()) && shared.deliveries().len() == 0 {
             // A suspect of another shard may run for hours. This fetcher is not stalled meanwhile.
             self.note_try();
         }
     }
 
+    fn has_paused_pool(&self) -> bool {
+        self.shared.capsules.iter().any(|pool| pool.availability.are_reads_paused())
+    }
+
     /// Returns how many messages a worker pool may read.
     fn room(&self, capsule: usize) -> usize {
         let (shared, queues) = (self.shared, self.orders[capsule].queues());
-        if !shared.may_read() {
+        if !shared.may_read() || shared.capsules[capsule].availability.are_reads_paused() {
             return 0;
         }
         let held = shared.deliveries().of(queues);
@@ -301,8 +306,11 @@ impl<'a> Fetcher<'a> {
     pub(super) async fn wait_for_round(&mut self) {
         let (shared, now) = (self.shared, Instant::now());
         let all_have_room = self.planner.all_have_room();
-        let for_process =
-            (!all_have_room && shared.free_process_ct().is_some()).then_some(now + PROCESS_CHECK);
+        // Neither an idle process nor the end of a pause wakes the fetcher.
+        let is_unavailable = |pool: &Slots| pool.availability.unavailable_since().is_some();
+        let awaits_handler =
+            || shared.free_process_ct().is_some() || shared.capsules.iter().any(is_unavailable);
+        let for_process = (!all_have_room && awaits_handler()).then_some(now + PROCESS_CHECK);
         let times = [self.planner.next_round(now), self.session.replace_at(now), for_process];
         let until = times.into_iter().flatten().fold(now + self.planner.idle_interval(), Instant::min);
         if until <= now || self.discovery.is_due() {
