@@ -308,9 +308,10 @@ impl Process {
             && self.wait().await.is_some_and(|status| !status.success())
     }
 
-    /// Returns the candidate without waiting longer, and closes the input if there is one.
+    /// Returns the candidate without waiting longer, and closes the input if there is one. A handler that replies
+    /// without a logger has none, because its job is probably still running.
     pub(super) fn take_candidate(&mut self) -> Option<Vec<u8>> {
-        let candidate = self.exchange.candidate.take()?;
+        let candidate = self.exchange.candidate.take_if(|_| !self.stdout.log_entries.has_plain_replies())?;
         self.stdin.close();
         Some(candidate.line)
     }
