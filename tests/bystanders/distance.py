@@ -100,6 +100,14 @@ def largest_read_of_short_jobs(proxy: DelayingProxy, max_attempts: int) -> int:
     return largest_read(queue)
 
 
+def largest_read_under_a_rate_limit(proxy: DelayingProxy) -> int:
+    stage.ask("""SELECT vtq.create_queue('limited', '{"rate": {"limit": 5000, "interval": "1 h"}}')""")
+    stage.ask("SELECT vtq.send_batch('limited', array_fill('1'::jsonb, '{5000}'))")
+    with draining(proxy, "limited", 0.02):
+        until("a steady rate", lambda: number("SELECT count(*) FROM vtq.limited_archive") >= 500)
+    return largest_read("limited")
+
+
 def main() -> int:
     with stage.database() as server:
         proxy = DelayingProxy(server)
@@ -110,6 +118,7 @@ def main() -> int:
             ("largest read of short jobs with one attempt", largest_read_of_short_jobs(proxy, 1), 1, SLOTS),
             ("largest read of short jobs with two attempts", largest_read_of_short_jobs(proxy, 2), 1, 2 * SLOTS),
             ("largest read of short jobs with five attempts", largest_read_of_short_jobs(proxy, 5), 3 * SLOTS, 1000),
+            ("largest read of short jobs with a rate limit", largest_read_under_a_rate_limit(proxy), 1, 2 * SLOTS),
         ]
     for name, found, least, most in checks:
         print(f"{name}: {found}" + ("" if least <= found <= most else f", FAILED: expected {least} to {most}"))

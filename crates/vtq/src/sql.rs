@@ -648,6 +648,7 @@ pub(crate) const HEARTBEAT: &str = "\
 SELECT b.queue, b.visibility_timeout, b.priorities, b.worker_no, b.worker_ct, q.max_in_flight, \
 q.paused_until IS NOT NULL AND q.paused_until > clock_timestamp(), \
 CASE WHEN isfinite(q.paused_until) THEN q.paused_until END, q.pause_reason, \
+q.rate_limit IS NOT NULL AS has_rate_limit, \
 q.circuit_breaker AS has_breaker, EXISTS (SELECT FROM vtq._open_breaker(b.queue)) AS is_breaker_open, \
 coalesce(((SELECT vtq._older_workers($1)) ->> b.queue)::integer, 0) AS older_ct \
 FROM vtq._worker_heartbeat($1, $2, $3, $4, $5, $6, $7, $8) AS b JOIN vtq._queue AS q ON q.queue = b.queue";

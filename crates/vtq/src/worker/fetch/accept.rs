@@ -71,6 +71,10 @@ pub(super) fn accept(
             shared.apply(&attempt, Event::Postpone(POSTPONEMENT));
             continue;
         }
+        if !pool.keeps(&message, accepted.len()) {
+            shared.apply(&attempt, Event::Release("has too few attempts left to be prefetched"));
+            continue;
+        }
         // Another shard may have returned a suspect at the same time.
         if message.isolation > Isolation::Process && !shared.gate.set_only_suspect(&attempt) {
             shared.apply(&attempt, Event::Release("made way for a suspect"));

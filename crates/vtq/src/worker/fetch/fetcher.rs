@@ -165,6 +165,12 @@ impl<'a> Fetcher<'a> {
         }
     }
 
+    /// Returns how much work a worker pool prefetches for distance. A release does not return a rate limit's token.
+    fn window(&self, capsule: usize) -> Option<Duration> {
+        let has_rate_limit = |queue: &usize| lock(&self.shared.queues[*queue].setting).has_rate_limit;
+        self.session.round_trip.window().filter(|_| !self.orders[capsule].queues().iter().any(has_rate_limit))
+    }
+
     fn has_paused_pool(&self) -> bool {
         self.shared.capsules.iter().any(|pool| pool.availability.are_reads_paused())
     }
@@ -228,7 +234,7 @@ impl<'a> Fetcher<'a> {
         // The messages start before the sweep, which may take long.
         if report.found > 0 {
             let capsule = self.shared.queues[queue].source.capsule;
-            self.shared.capsules[capsule].set_window(self.session.round_trip.window());
+            self.shared.capsules[capsule].set_window(self.window(capsule));
             feed(self.shared, capsule);
         }
         if self.readers[queue].sweeper.is_due(read, report) {

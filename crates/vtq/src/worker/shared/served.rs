@@ -53,6 +53,7 @@ pub(crate) struct QueueSetting {
     /// How many of them have started before this one.
     pub(crate) older_workers: u32,
     pub(crate) max_in_flight: Option<usize>,
+    pub(crate) has_rate_limit: bool,
     pub(crate) pause: Option<Pause>,
     /// The queue option `circuit_breaker`.
     pub(crate) has_breaker: bool,

@@ -69,6 +69,8 @@ struct SlotState {
     measured_at: Instant,
     measured_ended: u64,
     recent: RecentJobs,
+    /// The prefetch beside the database, if the latest read asked for more because of the distance.
+    near_prefetch: Option<usize>,
 }
 
 /// A message on its way to a handler.
@@ -101,6 +103,7 @@ impl Slots {
             measured_at: Instant::now(),
             measured_ended: 0,
             recent: RecentJobs::default(),
+            near_prefetch: None,
         };
         Self {
             patterns: Vec::new(),
@@ -126,10 +129,9 @@ impl Slots {
         let prefetch_factor = if state.has_last_attempts { 0 } else { prefetch_factor };
         let spare = share.map_or(MAX_PREFETCHED, |share| share.saturating_sub(self.concurrency));
         let for_distance = if prefetch_factor > 0 { state.recent.prefetch(Instant::now()) } else { 0 };
-        let prefetch = ((state.rate * (PREFETCH * prefetch_factor).as_secs_f64()) as usize)
-            .max(for_distance)
-            .min(MAX_PREFETCHED)
-            .min(spare);
+        let near = (state.rate * (PREFETCH * prefetch_factor).as_secs_f64()) as usize;
+        state.near_prefetch = (for_distance > near).then_some(near);
+        let prefetch = near.max(for_distance).min(MAX_PREFETCHED).min(spare);
         state.low_water = prefetch / 2;
         if state.unstarted() > state.low_water {
             return 0;
@@ -152,12 +154,19 @@ impl Slots {
         if state.waiting.len() > before {
             state.has_last_attempts = state.waiting.range(before..).any(|new| new.message.is_last_attempt());
         }
-        // A crash would dead-letter such a message, or make it run alone.
-        let has_few_attempts =
-            |new: &Delivery| new.message.charged_deliveries() >= new.message.max_attempts - 1;
-        if state.waiting.range(before..).any(has_few_attempts) {
-            state.recent.suspend(Instant::now());
+    }
+
+    /// Returns whether the pool keeps a message that was just read, behind `ahead_ct` others of that read. It keeps none
+    /// for distance that a crash would dead-letter, or make run alone.
+    pub(crate) fn keeps(&self, message: &Message, ahead_ct: usize) -> bool {
+        if message.charged_deliveries() < message.max_attempts - 1 {
+            return true;
         }
+        let mut state = lock(&self.state);
+        state.recent.suspend(Instant::now());
+        let place = state.running + state.waiting.len() + ahead_ct;
+        // A release would end a suspect's turn.
+        message.is_suspect || state.near_prefetch.is_none_or(|near| place < self.concurrency + near)
     }
 
     /// Sets how much work to prefetch because of the distance to the database.
@@ -347,10 +356,10 @@ mod tests {
             let slots = slots(0.0);
             slots.set_window(Some(Duration::from_secs(3600)));
             let message = Message { max_attempts, ..Message::example(1, chrono::Utc::now(), 0) };
-            slots.accept([Delivery::new(AttemptRecord::default(), message)]);
-            slots.take_slot().unwrap();
+            lock(&slots.state).recent.note_end(Instant::now(), Instant::now());
+            assert_eq!(slots.room(0, 1, None), 5);
 
-            slots.pass_slot_on(Instant::now(), Instant::now());
+            assert_eq!((0..5).filter(|ahead_ct| slots.keeps(&message, *ahead_ct)).count(), room);
 
             assert_eq!([slots.room(0, 1, None), slots.room(0, 0, None)], [room, 4]);
         }

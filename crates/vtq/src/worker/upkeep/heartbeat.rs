@@ -119,6 +119,7 @@ pub(crate) async fn send<C: Caller>(
             workers,
             older_workers: call::column::<i32>(row, "older_ct", what)?.unsigned_abs(),
             max_in_flight,
+            has_rate_limit: call::column(row, "has_rate_limit", what)?,
             pause,
             has_breaker,
             is_breaker_open,
