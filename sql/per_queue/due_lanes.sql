@@ -2,7 +2,7 @@
 --   at       the current time
 --   returns  up to 240 lanes, with duplicates
 --   writes   vtq._cursor
---   index    _QUEUE_arrivals, _QUEUE_arriving, _QUEUE_line, primary key
+--   index    _QUEUE_arrivals, _QUEUE_arriving, _QUEUE_lanes, _QUEUE_line, primary key
 -- Usually the oldest arrivals name all such lanes. A backlog may hide others, so then the lanes also take turns by name.
 CREATE FUNCTION vtq."_QUEUE.due_lanes"(at timestamptz)
 RETURNS text[]
@@ -50,12 +50,23 @@ BEGIN
             ) AS s
             WHERE s.arrives_at <= at AND s.lane <> oldest[1]
         ) AS n
-        LIMIT 20
+        LIMIT 16
+    );
+    -- The oldest lanes that have nothing to run. With ascending keys, the walk may follow the new ones without wrapping.
+    lanes := lanes || ARRAY(
+        SELECT o.lane
+        FROM (SELECT u.lane FROM unnest(oldest) WITH ORDINALITY AS u (lane, n) GROUP BY u.lane ORDER BY min(u.n) LIMIT 20) AS o
+        WHERE o.lane <> ALL (lanes) AND (
+            SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.lane = o.lane AND vtq._is_admitted(m)
+            ORDER BY vtq._lane_position(m) DESC, m.msg_id DESC LIMIT 1
+        ) IS NULL
     );
 
     place := vtq._take_cursor('QUEUE', 'lanes');
     SELECT m.lane INTO first_lane FROM vtq."QUEUE" AS m WHERE m.msg_id = place;
-    IF first_lane IS NULL THEN
+    IF first_lane IS NULL AND place IS NOT NULL THEN
+        first_lane := oldest[1];
+    ELSIF first_lane IS NULL THEN
         SELECT coalesce(m.lane, oldest[1]) INTO first_lane FROM vtq."QUEUE" AS m
         WHERE m.msg_id >= (SELECT min(r.msg_id) + floor(random() * (max(r.msg_id) - min(r.msg_id) + 1))::bigint FROM vtq."QUEUE" AS r)
         ORDER BY m.msg_id

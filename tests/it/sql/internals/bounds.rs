@@ -43,6 +43,16 @@ async fn admission_reaches_an_idle_key_behind_backlogs_and_delayed_keys() {
 }
 
 #[tokio::test]
+async fn admission_takes_old_keys_wherever_its_cursor_is() {
+    for cursor in ["", "SELECT vtq._move_cursor('q', 'lanes', 500)"] {
+        let s = Session::with_queue("{}").await;
+        s.run(&(send("a", 2000, 1, "") + cursor)).await;
+
+        assert!(is_read_within(&s, if cursor.is_empty() { 3 } else { 5 }, 100).await, "{cursor}");
+    }
+}
+
+#[tokio::test]
 async fn admission_takes_an_urgent_send_behind_routine_groups() {
     let s = Session::with_queue(r#"{"priorities": [10, 0]}"#).await;
     s.run(&send("a", 1000, 1, "")).await;
