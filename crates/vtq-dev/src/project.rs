@@ -42,6 +42,8 @@ const MARKERS: [&str; 8] = [
 
 /// The file that names a project's root, so that people can identify the storage of a removed project.
 const ROOT_FILE: &str = "project";
+/// The file that marks a database as its directory's default, unlike one that was only ever named explicitly.
+const DEFAULT_FILE: &str = "default";
 
 /// How long a reset waits for the session of a command that has just exited.
 const SESSION_END_LIMIT: Duration = Duration::from_secs(3);
@@ -51,6 +53,7 @@ const SESSION_END_LIMIT: Duration = Duration::from_secs(3);
 pub struct Project {
     root: PathBuf,
     storage: Storage,
+    is_default: bool,
 }
 
 impl Project {
@@ -76,14 +79,15 @@ impl Project {
         let top = ancestors(&directory).find(|each| each.join(".git").exists()).unwrap_or(&package.root);
         for root in directory.ancestors().take_while(|each| each.starts_with(top)) {
             let project = Self::at(root)?;
-            // 0.5.0 recorded no root, and preferred the package's data to that of a directory inside it.
-            let is_abandoned =
-                root != package.root && package.has_data() && !project.storage_dir().join(ROOT_FILE).exists();
+            // As in 0.5.0, which wrote no mark, the package's data precedes other data inside the package.
+            let is_abandoned = root != package.root
+                && package.has_data()
+                && !project.storage_dir().join(DEFAULT_FILE).exists();
             if project.has_data() && !is_abandoned {
-                return Ok(project);
+                return Ok(Self { is_default: true, ..project });
             }
         }
-        Ok(package)
+        Ok(Self { is_default: true, ..package })
     }
 
     /// Returns the storage directory of this user's project that has this usual port.
@@ -98,7 +102,7 @@ impl Project {
     /// If the directory does not exist, or the user has no home directory.
     pub fn at(root: &Path) -> Result<Self, Error> {
         let root = canonical(root)?;
-        Ok(Self { storage: Storage::of(&root)?, root })
+        Ok(Self { storage: Storage::of(&root)?, root, is_default: false })
     }
 
     /// The project's root directory.
@@ -128,6 +132,9 @@ impl Project {
         let _change = Lock::exclusive(&self.storage.change_lock())?;
         if self.storage.read(ROOT_FILE)?.is_none() {
             self.storage.write(ROOT_FILE, &self.root.to_string_lossy())?;
+        }
+        if self.is_default && self.storage.read(DEFAULT_FILE)?.is_none() {
+            self.storage.write(DEFAULT_FILE, "")?;
         }
         let address = Address::load_or_create(&self.storage)?;
         let data = Data::open_or_create(&self.storage, &address.password)?;

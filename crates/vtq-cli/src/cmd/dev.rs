@@ -57,7 +57,14 @@ fn choose_project(args: &DevArgs) -> anyhow::Result<Project> {
     }
     let (package, used) = (Project::containing(Path::new("."))?, Project::used_in(Path::new("."))?);
     // Without a question that names it, a reset deletes no database above the current package.
-    Ok(if args.yes && !used.root().starts_with(package.root()) { package } else { used })
+    if args.yes && !used.root().starts_with(package.root()) {
+        let (own, shared) = (package.root().display(), used.root().display());
+        tracing::warn!(
+            "{own} now has its own database, and no longer shares that of {shared}, which is unchanged"
+        );
+        return Ok(package);
+    }
+    Ok(used)
 }
 
 fn confirm_reset(project: &Project) -> anyhow::Result<bool> {

@@ -85,7 +85,8 @@ fn new_manifest_or_repository_changes_no_directorys_database() {
     assert_eq!([&port(&backend), &port(&web)], [&own, &shared]);
 
     // Without this file, the data is that of 0.5.0, and each directory gets what that release gave it.
-    fs::remove_file(record).unwrap();
+    fs::remove_file(record.with_file_name("default")).unwrap();
+    stdout_of(&mut machine.dev(&["--project", backend.to_str().unwrap(), "--", "true"]));
     assert_eq!(port(&backend), shared);
     fs::write(backend.join("manage.py"), "").unwrap();
     assert_eq!(port(&backend), own);
@@ -110,11 +111,13 @@ fn go_and_rails_get_urls_that_suit_them() {
 
     let configuration = machine.directory("my shop/config").join("database.yml");
     fs::write(&configuration, "development:\n  database: development\n").unwrap();
+    assert_eq!(url(), format!("{server}/dev"));
+    fs::write(configuration.with_file_name("application.rb"), "").unwrap();
     assert!(banner().ends_with(&server));
     assert_eq!(url(), server);
     stdout_of(&mut machine.dev(&["--", "vtq", "queue", "create", "q"]));
 
-    machine.sql("CREATE TABLE schema_migrations AS TABLE vtq.q");
+    machine.sql("CREATE TABLE orders AS TABLE vtq.q");
     assert_eq!(url(), format!("{server}/dev"));
     assert!(stderr_of(&mut machine.dev(&["--", "true"]), 0).contains("`database: dev`"));
     fs::write(&configuration, "development:\n  database: 'dev' # vtq\n").unwrap();

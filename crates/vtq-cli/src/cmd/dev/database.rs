@@ -28,10 +28,10 @@ pub(super) async fn prepare(project: &Project, session: &Session) -> anyhow::Res
     Ok(vtq)
 }
 
-/// Tells whether Rails has migrated the database.
-pub(super) async fn has_rails_tables(session: &Session) -> bool {
+/// Tells whether the application has created tables in the database.
+pub(super) async fn has_tables(session: &Session) -> bool {
     let Ok(client) = connect(session, NAME).await else { return false };
-    let tables = client.query("SELECT FROM pg_class WHERE relname LIKE '%schema_migrations%'", &[]).await;
+    let tables = client.query("SELECT FROM pg_stat_user_tables WHERE schemaname <> 'vtq' LIMIT 1", &[]).await;
     tables.is_ok_and(|tables| !tables.is_empty())
 }
 

@@ -12,7 +12,7 @@ const RAILS_ADVICE: &str = "set `database: dev` under `development:` in config/d
 
 /// Returns the lines of the banner that say how to connect.
 pub(super) fn instructions(project: &Project, session: &Session) -> String {
-    if find(project, RAILS_CONFIGURATION).is_some() {
+    if rails_configuration(project).is_some() {
         return format!(
             "  export DATABASE_URL={}\n  export PGDATABASE={NAME}\n\n\
              The URL names no database, so Rails' tests keep their own. For the web UI and\n\
@@ -40,16 +40,21 @@ pub(super) async fn variables(project: &Project, session: &Session) -> Vec<(&'st
 
 /// Returns a command's DATABASE_URL. In Rails, a database in it would override that of the test environment too.
 async fn command_url(project: &Project, session: &Session) -> String {
-    let Some(file) = find(project, RAILS_CONFIGURATION) else { return session.url_for(NAME) };
+    let Some(file) = rails_configuration(project) else { return session.url_for(NAME) };
     let names_database = fs::read_to_string(file).unwrap_or_default().lines().any(|line| {
         line.split_whitespace().take(2).map(|word| word.trim_matches(['"', '\''])).eq(["database:", NAME])
     });
-    if names_database || !database::has_rails_tables(session).await {
+    if names_database || !database::has_tables(session).await {
         return server_url(session);
     }
     // Only the URL leads this application to its existing data.
     tracing::warn!("Rails' tests would replace the development data: {RAILS_ADVICE}");
     session.url_for(NAME)
+}
+
+/// Other frameworks have a file of the same name.
+fn rails_configuration(project: &Project) -> Option<PathBuf> {
+    find(project, RAILS_CONFIGURATION).filter(|file| file.with_file_name("application.rb").is_file())
 }
 
 fn server_url(session: &Session) -> String {
