@@ -1,5 +1,6 @@
 //! Prints the findings of `vtq doctor`, `vtq lint` and `vtq status` for a terminal, with equal ones grouped.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use crate::output::{Cell, Output, Table};
@@ -17,14 +18,21 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
+    fn first_number(&self) -> Option<u64> {
+        self.sentence.split(' ').find_map(|word| word.parse().ok())
+    }
+
     fn noun_and_name(&self) -> (&str, &str) {
         self.object.split_once(' ').unwrap_or(("", &self.object))
     }
 }
 
-/// Prints the first problem of each group, the other objects that have it, and the advice.
+/// Prints the largest problem of each group, the other objects that have it, and the advice.
 pub(crate) fn print(output: Output, problems: &[Problem]) -> anyhow::Result<()> {
-    let groups = group(problems);
+    let mut groups = group(problems);
+    for group in &mut groups {
+        group.sort_by_key(|problem| Reverse(problem.first_number()));
+    }
     let mut table = Table::new([]);
     for group in &groups {
         let (first, others) = (group[0], &group[1..]);
