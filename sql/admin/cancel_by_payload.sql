@@ -20,25 +20,51 @@ DECLARE
     matching_sql CONSTANT text := format($sql$
         SELECT m.msg_id FROM vtq.%I AS m
         WHERE ($1 -> 'headers' IS NULL OR m.headers @> ($1 -> 'headers'))
-            AND CASE WHEN $2 IS NULL THEN m.message @> ($1 -> 'message') ELSE vtq._payload_matches(m.message, $1 -> 'message', $2) END
+            AND CASE WHEN $3 IS NOT NULL AND (m.message @> $3) IS NOT TRUE THEN false WHEN $2 IS NULL THEN $3 IS NOT NULL
+                ELSE vtq._payload_matches(m.message, $1 -> 'message', $2) END
     $sql$, (vtq._setting(queue)).queue);
     operation CONSTANT bigint := CASE act WHEN 0 THEN vtq._new_operation_id() ELSE act END;
+    -- The operator excludes most messages far more cheaply than the function. No JSON contains a time in every zone.
+    contained CONSTANT jsonb := vtq._without_instants(filter -> 'message', types);
     found_ids bigint[];
     locked_ids bigint[];
     locking text;
     cancelled_ct bigint := 0;
 BEGIN
-    EXECUTE format('SELECT ARRAY(%s ORDER BY m.msg_id)', matching_sql) INTO found_ids USING filter, types;
+    EXECUTE format('SELECT ARRAY(%s ORDER BY m.msg_id)', matching_sql) INTO found_ids USING filter, types, contained;
     FOREACH locking IN ARRAY ARRAY['FOR UPDATE SKIP LOCKED', 'FOR UPDATE'] LOOP
         FOR place IN 1..cardinality(found_ids) BY batch_size LOOP
             -- The filter is applied again, since a message may have changed before it was locked.
-            EXECUTE format('SELECT ARRAY(%s AND m.msg_id = ANY ($3) ORDER BY m.msg_id %s)', matching_sql, locking)
-            INTO locked_ids USING filter, types, found_ids[place : place + batch_size - 1];
+            EXECUTE format('SELECT ARRAY(%s AND m.msg_id = ANY ($4) ORDER BY m.msg_id %s)', matching_sql, locking)
+            INTO locked_ids USING filter, types, contained, found_ids[place : place + batch_size - 1];
             CONTINUE WHEN locked_ids = '{}';
             cancelled_ct := cancelled_ct + vtq._cancel_locked(queue, locked_ids, operation, filter);
         END LOOP;
     END LOOP;
     RETURN cancelled_ct;
+END;
+$$;
+
+-- vtq._without_instants: what every payload that matches a part contains.
+--   part, types   as in vtq._payload_matches
+--   returns  null if nothing is known
+CREATE OR REPLACE FUNCTION vtq._without_instants(part jsonb, types jsonb)
+RETURNS jsonb
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF (types @? 'strict $.** ? (@ == "instant")') IS NOT TRUE THEN
+        RETURN part;
+    ELSIF jsonb_typeof(part) <> 'object' THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        SELECT jsonb_object_agg(p.key, rest)
+        FROM jsonb_each(part) AS p, vtq._without_instants(p.value, types -> 'items' -> p.key) AS rest
+        WHERE rest IS NOT NULL
+    );
 END;
 $$;
 

@@ -51,6 +51,8 @@ CASES = [
     (Trip, {"at": "2030-01-01 12:00Z"}, Trip(("a", "b")), Trip(("a", "b"), LATER)),
     (int, "8", "8", 9),
     (int | str, "8", "8", 8),
+    (tuple[int, str], ["7"], (1, "7"), (7, "1")),
+    (dict[str, int] | dict[str, str], {"a": "7"}, {"a": "7"}, {"a": 7}),
     (int | None, None, None, 0),
     (Decimal, "1.50", "1.50", "1.51"),
     (UUID, ID.hex.upper(), ID, UUID(int=1)),

@@ -7,6 +7,7 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
+from itertools import product
 from typing import Any, NamedTuple
 
 from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
@@ -62,10 +63,11 @@ def encode(value: Any, positions: list[Position]) -> Filter:
     if isinstance(value, list):
         items = [encode(item, _children(containers, "items_schema")) for item in value]
         return Filter(f"[{','.join(item.text for item in items)}]", [item.original for item in items])
-    for position in positions:
+    # As in a union, a member that takes the value unchanged precedes one that would convert it.
+    for is_strict, position in product((True, False), positions):
         # A validator can raise anything, for example if it needs the other fields.
         with suppress(Exception):
-            converted = _convert(value, position)
+            converted = _convert(value, position, is_strict=is_strict)
             # As in `enqueue`, a form counts only if the worker would restore the value from it.
             if _convert(_json.loads_padded(converted.text), position).text == converted.text:
                 return converted
@@ -99,9 +101,9 @@ def _children(containers: list[Position], key: str) -> list[Position]:
     return children
 
 
-def _convert(value: Any, position: Position) -> Filter:
+def _convert(value: Any, position: Position, *, is_strict: bool = False) -> Filter:
     schema = core_schema.definitions_schema(position.schema, list(position.definitions))
-    validated = SchemaValidator(schema, position.config).validate_python(value, strict=False, by_name=True)
+    validated = SchemaValidator(schema, position.config).validate_python(value, strict=is_strict, by_name=True)
     serializer = SchemaSerializer(schema, position.config)
     converted, original = (
         serializer.to_python(validated, mode=mode, by_alias=True, round_trip=True, warnings=False)
