@@ -97,15 +97,19 @@ $$;
 --   skipped   the isolations of the suspects to pass over
 --   has_extra_processes   as in vtq._suspect_isolation
 --   returns  argument, so that the call can be an argument of the main function and runs before it
--- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._limit_suspects(argument integer, skipped text[], has_extra_processes boolean)
-RETURNS integer LANGUAGE sql
+RETURNS integer
+LANGUAGE plpgsql
+SET search_path = pg_catalog
 AS $$
-    SELECT CASE
+BEGIN
+    -- Unlike PERFORM, an expression needs no query plan.
+    RETURN CASE
         WHEN set_config('vtq.skipped_isolations', skipped::text, true) <> ''
             AND set_config('vtq.has_extra_processes', has_extra_processes::text, true) <> ''
         THEN argument
-    END
+    END;
+END;
 $$;
 
 -- vtq._skipped_isolations: the argument of vtq._limit_suspects; null for a reader that has not called it.
