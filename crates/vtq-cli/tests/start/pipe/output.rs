@@ -255,10 +255,10 @@ async fn end_of_a_drain_accepts_a_reply_that_came_through_a_logger() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn end_of_a_drain_ignores_a_log_entry_of_a_handler_with_plain_replies() {
-    let world = with_messages(ONE_ATTEMPT, 2).await;
+    let world = with_messages(r#"{"max_in_flight": 1}"#, 2).await;
     let handler = r#"read -r line; echo '{"outcome":"done"}'
         read -r line; echo '{"level":30,"outcome":"done"}'; echo yes > logged; exec sleep 1000"#;
-    let worker = world.start(&["--queues", "q: 1", "--pipe", handler, "--drain-timeout", "1s"]);
+    let worker = world.start(&["--pipe", handler, "--drain-timeout", "1s"]);
     world.wait_for_words("logged", 1).await;
 
     worker.signal(Signal::SIGTERM);
