@@ -59,9 +59,7 @@ fn choose_project(args: &DevArgs) -> anyhow::Result<Project> {
     // Without a question that names it, a reset deletes no database above the current package.
     if args.yes && !used.root().starts_with(package.root()) {
         let (own, shared) = (package.root().display(), used.root().display());
-        tracing::warn!(
-            "{own} now has its own database, and no longer shares that of {shared}, which is unchanged"
-        );
+        tracing::warn!("{own} now has its own database, and the database of {shared} is unchanged");
         return Ok(package);
     }
     Ok(used)

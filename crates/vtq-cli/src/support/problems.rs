@@ -97,7 +97,7 @@ fn without_quantities(sentence: &str) -> Vec<&str> {
     words.collect()
 }
 
-/// Returns a single remedy if those of a group differ only in the object's name, and otherwise all of them.
+/// Returns a single remedy if a group's remedies differ only in the object's name, and otherwise all of them.
 fn remedies(group: &[&Problem]) -> Vec<String> {
     let common: Option<HashSet<_>> = group[1..].iter().map(|other| common_remedy(group[0], other)).collect();
     match common {

@@ -38,7 +38,7 @@ pub(super) async fn variables(project: &Project, session: &Session) -> Vec<(&'st
     variables
 }
 
-/// Returns a command's DATABASE_URL. In Rails, a database in it would override that of the test environment too.
+/// Returns a command's DATABASE_URL. In Rails, a database in it would also apply to the test environment.
 async fn command_url(project: &Project, session: &Session) -> String {
     let Some(file) = rails_configuration(project) else { return session.url_for(NAME) };
     let names_database = fs::read_to_string(file).unwrap_or_default().lines().any(|line| {
