@@ -69,8 +69,8 @@ struct SlotState {
     measured_at: Instant,
     measured_ended: u64,
     recent: RecentJobs,
-    /// The prefetch beside the database, if the latest read asked for more because of the distance.
-    near_prefetch: Option<usize>,
+    /// Whether the latest read has prefetched because of the distance to the database.
+    prefetches_for_distance: bool,
 }
 
 /// A message on its way to a handler.
@@ -103,7 +103,7 @@ impl Slots {
             measured_at: Instant::now(),
             measured_ended: 0,
             recent: RecentJobs::default(),
-            near_prefetch: None,
+            prefetches_for_distance: false,
         };
         Self {
             patterns: Vec::new(),
@@ -130,7 +130,7 @@ impl Slots {
         let spare = share.map_or(MAX_PREFETCHED, |share| share.saturating_sub(self.concurrency));
         let for_distance = if prefetch_factor > 0 { state.recent.prefetch(Instant::now()) } else { 0 };
         let near = (state.rate * (PREFETCH * prefetch_factor).as_secs_f64()) as usize;
-        state.near_prefetch = (for_distance > near).then_some(near);
+        state.prefetches_for_distance = for_distance > 0;
         let prefetch = near.max(for_distance).min(MAX_PREFETCHED).min(spare);
         state.low_water = prefetch / 2;
         if state.unstarted() > state.low_water {
@@ -164,9 +164,14 @@ impl Slots {
         }
         let mut state = lock(&self.state);
         state.recent.suspend(Instant::now());
+        if !state.prefetches_for_distance {
+            return true;
+        }
+        // The ordinary prefetch must not inherit the rate that the larger one has reached.
+        (state.rate, state.measured_ended) = (0.0, state.ended);
         let place = state.running + state.waiting.len() + ahead_ct;
         // A release would end a suspect's turn.
-        message.is_suspect || state.near_prefetch.is_none_or(|near| place < self.concurrency + near)
+        message.is_suspect || place < self.concurrency
     }
 
     /// Sets how much work to prefetch because of the distance to the database.
