@@ -22,6 +22,8 @@ use crate::worker::shared::permits::Permits;
 /// that poll the queue. Slow handlers get no prefetch, so that waiting messages stay visible to other workers.
 const PREFETCH: Duration = Duration::from_millis(30);
 const MAX_PREFETCHED: usize = 1000;
+/// How long the measured rate still reflects a prefetch for distance that has ended.
+const RATE_DECAY: Duration = Duration::from_secs(1);
 /// The most spares for each slot, if they can be revoked. Otherwise it is one.
 const SPARES_PER_SLOT: usize = 8;
 /// How many outcomes may wait to be recorded before fetching pauses.
@@ -71,6 +73,8 @@ struct SlotState {
     recent: RecentJobs,
     /// Whether the latest read has prefetched because of the distance to the database.
     prefetches_for_distance: bool,
+    /// When such a read last returned a message with few attempts left.
+    overshot_at: Option<Instant>,
 }
 
 /// A message on its way to a handler.
@@ -104,6 +108,7 @@ impl Slots {
             measured_ended: 0,
             recent: RecentJobs::default(),
             prefetches_for_distance: false,
+            overshot_at: None,
         };
         Self {
             patterns: Vec::new(),
@@ -126,7 +131,8 @@ impl Slots {
     pub(crate) fn room(&self, held: usize, prefetch_factor: u32, share: Option<usize>) -> usize {
         let mut state = lock(&self.state);
         state.measure();
-        let prefetch_factor = if state.has_last_attempts { 0 } else { prefetch_factor };
+        let is_rate_inflated = state.overshot_at.is_some_and(|at| at.elapsed() < RATE_DECAY);
+        let prefetch_factor = if state.has_last_attempts || is_rate_inflated { 0 } else { prefetch_factor };
         let spare = share.map_or(MAX_PREFETCHED, |share| share.saturating_sub(self.concurrency));
         let for_distance = if prefetch_factor > 0 { state.recent.prefetch(Instant::now()) } else { 0 };
         let near = (state.rate * (PREFETCH * prefetch_factor).as_secs_f64()) as usize;
@@ -167,8 +173,7 @@ impl Slots {
         if !state.prefetches_for_distance {
             return true;
         }
-        // The ordinary prefetch must not inherit the rate that the larger one has reached.
-        (state.rate, state.measured_ended) = (0.0, state.ended);
+        state.overshot_at = Some(Instant::now());
         let place = state.running + state.waiting.len() + ahead_ct;
         // A release would end a suspect's turn.
         message.is_suspect || place < self.concurrency
