@@ -203,6 +203,12 @@ static DEFINITIONS: LazyLock<Vec<Definition<'static>>> =
 static PGMQ_DEFINITIONS: LazyLock<Vec<Definition<'static>>> =
     LazyLock::new(|| sql::PGMQ.iter().flat_map(Definition::all).collect());
 
+/// Parses the functions before a migration begins. On a busy machine, that can outlast a transaction's idle limit.
+pub(super) fn parse_definitions() {
+    LazyLock::force(&DEFINITIONS);
+    LazyLock::force(&PGMQ_DEFINITIONS);
+}
+
 /// The text that precedes each function's name in a file.
 const CREATE: &str = "\nCREATE OR REPLACE FUNCTION ";
 

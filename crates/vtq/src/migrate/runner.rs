@@ -9,6 +9,7 @@ use tokio_postgres::Transaction;
 use vtq_connect::is_direct;
 
 use super::abandon::{ABANDON_AFTER, abandon_sql};
+use super::functions::parse_definitions;
 use super::history::{lock_sql, newest_known};
 use super::options::MigrateOptions;
 use super::owner::Owner;
@@ -44,6 +45,7 @@ pub(super) struct Runner<'a> {
 impl<'a> Runner<'a> {
     /// Uses a connection outside the pool: waiting for another migrator or a lock may exceed the statement limit.
     pub(super) async fn connect(vtq: &'a Vtq, options: &'a MigrateOptions) -> Result<Self> {
+        parse_definitions();
         let (waits, report) = (Waits::new(vtq, options), MigrateReport::new(newest_known()));
         let client = vtq.session().await?;
         let owner = Owner::load(&client, options.is_pgmq_wanted).await?;
