@@ -70,17 +70,17 @@ BEGIN
             SELECT jsonb_object_agg(w.msg_id, w.wait_reason) INTO reasons FROM vtq._wait_reasons(setting, msg_ids, at) AS w;
         END IF;
         msg_id := m.wanted_id;
-        explanation := vtq._explain_row(setting, m, reasons ->> msg_id::text, at);
+        explanation := vtq._explain_found(setting, m, reasons ->> msg_id::text, at);
         RETURN NEXT;
     END LOOP;
 END;
 $$;
 
--- vtq._explain_row: the result of vtq.explain for one message.
+-- vtq._explain_found: the result of vtq.explain for one message.
 --   setting  the queue's catalogue row
 --   m        its row in vtq._explain_many, which has only wanted_id if the message is not queued
 --   at       the current time
-CREATE OR REPLACE FUNCTION vtq._explain_row(setting vtq._queue, m record, wait_reason text, at timestamptz)
+CREATE OR REPLACE FUNCTION vtq._explain_found(setting vtq._queue, m record, wait_reason text, at timestamptz)
 RETURNS jsonb
 LANGUAGE plpgsql
 STABLE
