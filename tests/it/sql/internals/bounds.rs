@@ -72,7 +72,8 @@ async fn admission_passes_lanes_whose_rows_are_locked() {
         let locker = s.another().await;
         locker.run(&format!("BEGIN; SELECT FROM vtq.q WHERE msg_id <> {idle} FOR UPDATE")).await;
 
-        assert!(is_read_within(&s, 10, idle).await, "{key_ct}");
+        // The oldest and the newest lanes keep their places, so the walk passes 16 others in each read.
+        assert!(is_read_within(&s, 20, idle).await, "{key_ct}");
     }
 }
 
