@@ -78,11 +78,11 @@ stage_lint() {
     check_sources
     rejoin 'ruff and mypy'
     step 'docker-compose.yml' "$install_limit" bash .ci/check-compose "$cache"
-    aside 'tsc and eslint' 20m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
+    aside 'Prettier, tsc and eslint' 20m env VTQ_CLIENTS="$cache/clients" clients/typescript/scripts/lint
     # --all-targets omits the targets that have test = false.
     step 'cargo clippy, optional test suites' 5m cargo clippy "${workspace[@]}" --test http_clients "${client_suites[@]}" -- -D warnings
     step 'cargo doc' 10m env RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps
-    rejoin 'tsc and eslint'
+    rejoin 'Prettier, tsc and eslint'
 }
 
 stage_test() {
