@@ -295,6 +295,15 @@ BEGIN
             "lifetime": "One row per subscription."
         },
         {
+            "name": "_declaration", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
+            "subscriber": "read",
+            "grants": [
+                {"to": ["plan", "operate"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
+                {"to": ["read"], "privileges": ["SELECT"]}
+            ],
+            "lifetime": "A later declaration deletes the row of a schedule or a subscription that was removed."
+        },
+        {
             "name": "_token", "flush": "keep", "subscriber": "read",
             "grants": [{"to": ["serve"], "privileges": ["SELECT"]}],
             "lifetime": "One row per token, until it is revoked."

@@ -7,8 +7,9 @@ mod undeclared;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use vtq::admin::Declarations;
 use vtq::schedule::{Missed, Schedule};
 use vtq::topic::Subscription;
 use vtq::worker::QueuePattern;
@@ -28,7 +29,7 @@ pub(crate) struct Manifest {
     queues: Vec<QueueEntry>,
     jobs: Vec<JobEntry>,
     subscriptions: Vec<SubscriptionEntry>,
-    schedules: Vec<(String, Schedule)>,
+    schedules: Vec<(ScheduleEntry, Schedule)>,
 }
 
 #[derive(Deserialize)]
@@ -62,15 +63,16 @@ pub(crate) struct WorkerEntry {
     pub(crate) pid: Option<std::num::NonZeroU32>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct QueueEntry {
     name: String,
+    #[serde(skip_serializing)]
     kinds: Option<Vec<String>>,
     options: Option<Map<String, Value>>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct ScheduleEntry {
     name: String,
@@ -93,7 +95,7 @@ struct ScheduleEntry {
     exclusive_key: Option<String>,
 }
 
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct SubscriptionEntry {
     queue: String,
@@ -136,15 +138,18 @@ impl Manifest {
                     .any(|name| options.get(*name).is_some_and(|value| !value.is_null()))
             })
         });
-        let mut built: Vec<(String, Schedule)> = Vec::new();
-        for entry in schedules.into_iter().flatten() {
+        let mut built: Vec<(ScheduleEntry, Schedule)> = Vec::new();
+        for mut entry in schedules.into_iter().flatten() {
             let name = entry.name.clone();
             ensure!(
-                built.iter().all(|(other, _)| *other != name),
+                built.iter().all(|(other, _)| other.name != name),
                 "the manifest lists schedule `{name}` more than once"
             );
-            let schedule = entry.build().with_context(|| format!("schedule `{name}`"))?;
-            built.push((name, schedule));
+            let schedule = entry
+                .check_timing()
+                .and_then(|()| entry.clone().build())
+                .with_context(|| format!("schedule `{name}`"))?;
+            built.push((entry, schedule));
         }
         let (jobs, subscriptions) = (jobs.unwrap_or_default(), subscriptions.unwrap_or_default());
         Ok(Self { protocol, worker, queues, jobs, subscriptions, schedules: built })
@@ -157,6 +162,17 @@ impl Manifest {
             .filter(|(_, kinds)| !kinds.is_empty())
             .map(|(entry, kinds)| Ok((entry.name.parse()?, kinds)))
             .collect()
+    }
+
+    /// Reads the stored values that the manifest is about to replace. Returns `None` if it declares nothing.
+    pub(crate) async fn declarations(&self, vtq: &Vtq) -> vtq::Result<Option<Declarations>> {
+        let queues: Vec<_> = self.named_queues().collect();
+        let schedules: Vec<_> = self.schedules.iter().map(|(entry, _)| entry).collect();
+        if queues.is_empty() && schedules.is_empty() && self.subscriptions.is_empty() {
+            return Ok(None);
+        }
+        let document = json!({"queues": queues, "subscriptions": self.subscriptions, "schedules": schedules});
+        vtq.declarations(&document).await.map(Some)
     }
 
     /// Creates the queues, and sets their declared options.
@@ -182,7 +198,7 @@ impl Manifest {
 
     /// Adds or updates the schedules.
     pub(crate) async fn apply_schedules(&self, vtq: &Vtq) -> anyhow::Result<()> {
-        for (name, schedule) in &self.schedules {
+        for (ScheduleEntry { name, .. }, schedule) in &self.schedules {
             vtq.schedule_add(schedule).await.with_context(|| format!("schedule `{name}`"))?;
         }
         Ok(())
@@ -209,7 +225,7 @@ impl Manifest {
         let subscriptions = self.subscriptions.iter();
         let declared = Declared {
             queues: self.named_queues().map(|entry| (&*entry.name, entry.options.as_ref())).collect(),
-            schedules: self.schedules.iter().map(|(name, _)| name.as_str()).collect(),
+            schedules: self.schedules.iter().map(|(entry, _)| entry.name.as_str()).collect(),
             subscriptions: subscriptions
                 .map(|one| (&*one.queue, &*one.pattern, one.kind.as_deref()))
                 .collect(),
@@ -244,7 +260,21 @@ impl SubscriptionEntry {
     }
 }
 
+/// Omits the payload, the headers and the keys.
+impl std::fmt::Debug for ScheduleEntry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
 impl ScheduleEntry {
+    /// Reports a bad expression before anything is changed, and gives the time zone its stored spelling.
+    fn check_timing(&mut self) -> anyhow::Result<()> {
+        let cron = vtq::schedule::Cron::new(&self.cron, self.timezone.as_deref().unwrap_or("UTC"))?;
+        self.timezone = Some(cron.timezone().to_owned());
+        Ok(())
+    }
+
     fn build(self) -> anyhow::Result<Schedule> {
         let missed = match (self.missed.as_deref(), self.missed_cap) {
             (None, _) => None,
@@ -254,8 +284,6 @@ impl ScheduleEntry {
             (Some(other), _) => bail!("missed {other:?} is not allowed: it must be skip, once or all"),
         };
         let timezone = self.timezone.unwrap_or_else(|| "UTC".to_owned());
-        // Report a bad expression before anything is changed, and also if the database is down.
-        vtq::schedule::Cron::new(&self.cron, &timezone)?;
         let mut headers = self.headers.unwrap_or_default();
         headers.insert(KIND_HEADER.to_owned(), self.kind.into());
         let mut schedule =

@@ -110,6 +110,9 @@ catalog! {
         MANIFEST_DELAYED: "manifest_delayed", Warn, [],
             "worker waits for the database, to declare its queues and schedules";
         MANIFEST_NOT_APPLIED: "manifest_not_applied", Warn, [], "worker may not apply what the application declares";
+        DECLARATION_ADDED: "declaration_added", Info, [], "starting worker has added a queue, a subscription or a schedule";
+        DECLARATION_CHANGED: "declaration_changed", Warn, [],
+            "starting worker has changed a stored option, subscription or schedule";
         RELOADING: "reloading", Info, [], "a source file has changed, so the worker restarts";
         RELOAD_WAITING: "reload_waiting", Warn, [], "worker has failed, and waits for a source file to change";
         LINES_LOST: "lines_lost", Warn, [lines], "log lines were dropped, because standard error is read too slowly";
@@ -198,7 +201,7 @@ catalog! {
         QUEUES_CHANGED: "queues_changed", Info, [added, removed],
             { "queues that match the patterns" [": {changes}" or " have changed"] };
         STATEMENT_FAILED: "statement_failed", Warn, [queue, error],
-            "a statement that supports reads has failed, and the worker reads without it";
+            "an optional statement has failed, and the worker continues without it";
         SEARCH_FAILED: "search_failed", Warn, [error], "cannot list the queues that match the patterns";
         OPTIONS_CONFLICT: "options_conflict", Warn, [queue, option],
             "two job types of a queue have set different values for an option";
@@ -279,6 +282,6 @@ catalog! {
             "a Node.js process with a SIGTERM listener has not ended within the grace period";
         IMPORT_FAILED: "import_failed", Error, [kind], "a Django worker cannot import a task";
         MIGRATION: "migration", Warn, [],
-            "Python's `migrate` is blocked, or has found a setting that the application does not declare";
+            "Python's `migrate` is blocked, has changed a setting, or has found one that the application does not declare";
     }
 }

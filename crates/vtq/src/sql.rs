@@ -266,6 +266,13 @@ pub(crate) static MIGRATIONS: &[Migration] = &[
         is_there: install::HAS_PRESENCE,
         oldest_revision: 1,
     },
+    Migration {
+        version: 22,
+        name: "record_declarations",
+        files: files!("schema/vtq._declaration", "migrations/0022_record_declarations"),
+        is_there: install::HAS_DECLARATIONS,
+        oldest_revision: 1,
+    },
 ];
 
 /// The last migration that the baseline covers. A new database runs the later ones individually.
@@ -339,6 +346,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "admin/cancel_by_payload",
     "admin/compaction",
     "admin/declarations",
+    "admin/declared_values",
     "admin/defaults",
     "admin/expiry",
     "admin/export",
@@ -388,6 +396,7 @@ pub(crate) static FUNCTIONS: &[File] = files!(
     "inspect/doctor/refusals",
     "inspect/doctor/replication",
     "inspect/doctor/runs",
+    "inspect/doctor/declarations",
     "inspect/doctor/schema",
     "inspect/doctor/steps",
     "inspect/doctor/work",
@@ -652,6 +661,7 @@ q.rate_limit IS NOT NULL AS has_rate_limit, \
 q.circuit_breaker AS has_breaker, EXISTS (SELECT FROM vtq._open_breaker(b.queue)) AS is_breaker_open, \
 coalesce(((SELECT vtq._older_workers($1)) ->> b.queue)::integer, 0) AS older_ct \
 FROM vtq._worker_heartbeat($1, $2, $3, $4, $5, $6, $7, $8) AS b JOIN vtq._queue AS q ON q.queue = b.queue";
+pub(crate) const RECORD_DECLARATIONS: &str = "SELECT vtq._record_worker_declarations($1, $2)";
 pub(crate) const WORKER_STOPS: &str = "SELECT vtq._worker_stops($1)";
 /// Notifies the listener's private channel. A connection that receives this notification also receives queue
 /// notifications.

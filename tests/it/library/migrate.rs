@@ -163,6 +163,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (18, "record_worker_states"),
             (19, "record_schedule_outcomes"),
             (21, "record_errors_and_presence"),
+            (22, "record_declarations"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -250,6 +251,7 @@ async fn second_migration_changes_nothing() {
         "record_schedule_outcomes",
         "add_cursors",
         "record_errors_and_presence",
+        "record_declarations",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

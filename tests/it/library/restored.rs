@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 21] = [
+const ALL: [(i32, &str); 22] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -50,6 +50,7 @@ const ALL: [(i32, &str); 21] = [
     (19, "record_schedule_outcomes"),
     (20, "add_cursors"),
     (21, "record_errors_and_presence"),
+    (22, "record_declarations"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -96,6 +97,7 @@ async fn missing_catalog_tables_are_recreated() {
         "_default",
         "_durable_rate",
         "_cursor",
+        "_declaration",
         "_figure",
         "_former",
         "_forward",

@@ -20,9 +20,11 @@ module Vtq
     # Replaces this process with the worker.
     # @param arguments [Array<String>]
     # @param variables [Hash{String => String}] for the handler processes
-    def start(arguments, variables = {})
-      originals = environment.keys.index_with { |name| ENV.fetch(name, nil) }
-      run(["start", *arguments], "VTQ_HANDLER_ENV" => JSON.generate(originals.merge(variables)))
+    # @param schedules [String, nil] see {Recurring.compared}
+    def start(arguments, variables = {}, schedules = nil)
+      own = { "VTQ_COMPARED_SCHEDULES" => schedules }
+      originals = environment.merge(own).keys.index_with { |name| ENV.fetch(name, nil) }
+      run(["start", *arguments], own.merge("VTQ_HANDLER_ENV" => JSON.generate(originals.merge(variables))))
     end
 
     # Replaces this process with any command of vtq.

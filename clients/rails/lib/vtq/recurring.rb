@@ -7,24 +7,8 @@ module Vtq
     USUAL_PATH = "config/recurring.yml"
     TASKS = %w[db:migrate db:migrate:primary db:prepare db:schema:load db:schema:load:primary].freeze
     MAX_NAME_BYTES = 100
-
-    LOCK = "SELECT pg_advisory_xact_lock(hashtextextended($1, 0))::text"
-    ADD = <<~SQL
-      SELECT vtq.schedule_add_v2(
-        $1, s.cron, s.queue, s.payload, s.timezone,
-        headers => jsonb_build_object('vtq_kind', s.kind), priority => s.priority, max_attempts => s.max_attempts,
-        policy => s.policy, unique_key => s.unique_key, group_key => s.group_key, exclusive_key => s.exclusive_key
-      )
-      FROM jsonb_to_record($2::jsonb) AS s (
-        cron text, queue text, payload jsonb, timezone text, kind text, priority integer, max_attempts integer,
-        policy jsonb, unique_key text, group_key text, exclusive_key text
-      )
-    SQL
-    REMOVE_OTHERS = <<~SQL
-      SELECT vtq.schedule_remove(s.name)
-      FROM vtq.schedule_list() AS s
-      WHERE starts_with(s.name, $1) AND NOT $2::jsonb ? s.name
-    SQL
+    # Linux limits an environment variable to 128 KiB.
+    MAX_COMPARED_BYTES = 120_000
 
     class << self
       # @return [Pathname, nil] nil unless the application has opted in
@@ -71,6 +55,17 @@ module Vtq
         "#{path} cannot be read: #{e.message}"
       end
 
+      # @return [String, nil] the schedules as JSON, which doctor compares with the stored ones; nil if they are unknown
+      def compared
+        return if !path&.exist? || skipped?
+
+        text = JSON.generate(Database.with_connection { |connection| preview(connection) })
+        text if text.bytesize <= MAX_COMPARED_BYTES
+      rescue StandardError, ScriptError
+        # The database may be down, and db:migrate reports an invalid entry.
+        nil
+      end
+
       private
 
       def skipped?
@@ -80,7 +75,7 @@ module Vtq
 
       def missing_names
         names = document.entries.select(&:scheduled?).map { name_of(_1) }
-        names.empty? ? [] : names - Database.with_connection { Snapshot.new(_1, prefix) }.schedules.keys
+        names.empty? ? [] : names - Database.with_connection { Store.new(_1, prefix).queues.keys }
       end
 
       # A container with old code also migrates, and so can undo a deployment.
@@ -98,19 +93,28 @@ module Vtq
 
       def store(connection, entries)
         connection.transaction(requires_new: true) do
-          # Each web container may migrate at its start.
-          Database.query(connection, LOCK, prefix)
-          before = Snapshot.new(connection, prefix)
-          added = entries.select { |entry| about(entry) { add(connection, entry) } }
-          Database.query(connection, REMOVE_OTHERS, prefix, JSON.generate(entries.map { name_of(_1) }))
-          [added, before.changes_until(Snapshot.new(connection, prefix))]
+          store = Store.new(connection, prefix).tap(&:lock)
+          schedules = entries.index_with { |entry| about(entry) { schedule_of(entry, connection) } }
+          added = nil
+          changes = store.replace_with(schedules.values) do
+            added = entries.select { |entry| about(entry) { store.add(schedules[entry]) } }
+          end
+          [added, changes]
         end
       end
 
-      def add(connection, entry)
-        schedule = entry.schedule(Sender.new(connection))
-        Queues.create(connection, schedule[:queue])
-        Database.query(connection, ADD, name_of(entry), JSON.generate(schedule)).dig(0, 0)
+      # Describing a job with a priority can create its queue, which a comparison must not do.
+      def preview(connection)
+        schedules = nil
+        connection.transaction(requires_new: true) do
+          schedules = document.entries.select(&:scheduled?).map { schedule_of(_1, connection) }
+          raise ActiveRecord::Rollback
+        end
+        schedules
+      end
+
+      def schedule_of(entry, connection)
+        entry.schedule(Sender.new(connection)).merge(name: name_of(entry))
       end
 
       # A slash would put the schedules of Shop::Admin under the prefix of Shop.

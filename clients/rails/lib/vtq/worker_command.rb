@@ -21,11 +21,16 @@ module Vtq
       flags = [nil, *@arguments].each_cons(2).map { |flag, word| flag == "--queues" ? prepare_pools(word) : word }
       threads = Threads.new(@thread_counts, processes)
       [*threads.warnings, *declarations].each { |text| warning(text) }
-      PumaWorker.wait_for_turn
-      Engine.new(Database.pool.db_config).start([*flags, "--spawn", RbConfig.ruby, @program], threads.environment)
+      start([*flags, "--spawn", RbConfig.ruby, @program], threads.environment)
     end
 
     private
+
+    def start(arguments, variables)
+      schedules = Recurring.compared
+      PumaWorker.wait_for_turn
+      Engine.new(Database.pool.db_config).start(arguments, variables, schedules)
+    end
 
     # The engine rejects an invalid number.
     def processes

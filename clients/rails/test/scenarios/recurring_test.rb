@@ -73,7 +73,7 @@ class RecurringTest < Scenario
     declare("a: {class: NoteJob, args: secret, schedule: 0 0 1 * *}\n#{entries('b', 'c')}")
 
     assert_equal <<~TEXT, declare("a: {class: NoteJob, args: other, schedule: 0 0 * * *}\n#{entries('c', 'd')}")
-      vtq: changed the schedule rails/shop/a: cron from "0 0 1 * *" to "0 0 * * *", args (not shown)
+      vtq: changed the schedule rails/shop/a: cron from "0 0 1 * *" to "0 0 * * *", a different payload, header or key
       vtq: removed the schedule rails/shop/b, which ran at "0 0 1 1 *"
     TEXT
   end

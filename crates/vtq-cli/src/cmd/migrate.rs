@@ -44,12 +44,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
     }
     let report = vtq.migrate_with(&options.on_progress(move |text| output.remark(&clean(text)))).await?;
     if let Some(manifest) = manifest {
-        manifest.apply_queues(&vtq).await?;
-        manifest.apply_subscriptions(&vtq).await?;
-        let remark = |sentence: &String| output.remark(&clean(sentence));
-        manifest.apply_and_report_schedules(&vtq).await?.iter().for_each(remark);
-        manifest.check_jobs(&vtq).await?;
-        manifest.undeclared(&vtq).await?.iter().for_each(remark);
+        declare(&manifest, &vtq, output).await?;
     }
     let mut steps = Vec::new();
     for (migrations, what) in [(&report.recorded, "found and recorded again"), (&report.applied, "applied")] {
@@ -91,6 +86,31 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
     });
     output.done(&text, &document)?;
     Ok(Exit::Done)
+}
+
+/// Writes the manifest, and prints what that changes and what it leaves.
+async fn declare(manifest: &Manifest, vtq: &Vtq, output: Output) -> anyhow::Result<()> {
+    let remark = |sentence: &String| output.remark(&clean(sentence));
+    let declarations = manifest.declarations(vtq).await;
+    let applied = async {
+        manifest.apply_queues(vtq).await?;
+        manifest.apply_subscriptions(vtq).await?;
+        manifest.apply_and_report_schedules(vtq).await
+    }
+    .await;
+    // A manifest that has failed may have been written in part.
+    let changes = match declarations {
+        Ok(Some(declarations)) => vtq.record_declarations(&declarations).await,
+        other => other.map(|_| Vec::new()),
+    };
+    changes.iter().flatten().filter(|change| !change.is_queue_new).for_each(|change| remark(&change.says));
+    applied?.iter().for_each(remark);
+    if let Err(error) = changes {
+        remark(&crate::report::chain(&error.into()));
+    }
+    manifest.check_jobs(vtq).await?;
+    manifest.undeclared(vtq).await?.iter().for_each(remark);
+    Ok(())
 }
 
 fn read_manifest(path: &Path) -> anyhow::Result<Manifest> {

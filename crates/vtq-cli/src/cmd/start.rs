@@ -1,5 +1,6 @@
 //! `vtq start`: a worker whose handler is a command, a URL or a handler process.
 
+mod declare;
 mod events;
 mod init;
 mod login;
@@ -36,6 +37,6 @@ pub(crate) async fn run(global: &Global, mut args: StartArgs) -> anyhow::Result<
     let Service { log, groups, shutdown, .. } = &service;
     let handlers = Handlers::new(&args, log, groups, shutdown)?;
     let stopped =
-        service.run(handlers, None, async { Ok(()) }, service.until_second_signal(&mut signals)).await?;
+        service.run(handlers, None, async { Ok(None) }, service.until_second_signal(&mut signals)).await?;
     Ok(service::exit(stopped.as_ref()))
 }

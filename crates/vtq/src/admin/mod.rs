@@ -20,6 +20,7 @@ mod causes;
 mod clock;
 mod completions;
 pub(crate) mod dead_letters;
+mod declarations;
 mod doctor;
 pub(crate) mod export;
 mod failures;
@@ -62,6 +63,8 @@ pub use self::causes::{Cause, Common, Deaths};
 #[doc(hidden)]
 pub use self::completions::Completed;
 pub use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetterDetail};
+#[doc(hidden)]
+pub use self::declarations::{Declarations, DeclaredChange};
 pub use self::doctor::Diagnosis;
 pub use self::export::{ExportedLetter, ImportedLetters};
 pub use self::failures::{FailedWith, Failures};

@@ -1,7 +1,7 @@
 //! The configuration of a worker.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -161,6 +161,7 @@ pub(super) struct Settings {
     pub(super) drain_timeout: Duration,
     pub(super) grace: Duration,
     pub(crate) readiness: Option<watch::Receiver<Readiness>>,
+    pub(super) declared: Arc<OnceLock<serde_json::Value>>,
     pub(super) slowest_poll: Option<Duration>,
     pub(super) wake_up: WakeUp,
     pub(super) is_once: bool,
@@ -177,6 +178,7 @@ impl Default for Settings {
             drain_timeout: Duration::from_secs(30),
             grace: Duration::from_secs(10),
             readiness: None,
+            declared: Arc::default(),
             slowest_poll: None,
             wake_up: WakeUp::default(),
             is_once: false,
@@ -276,6 +278,13 @@ impl WorkerBuilder {
     #[doc(hidden)]
     pub fn readiness(mut self, readiness: watch::Receiver<Readiness>) -> Self {
         self.settings.readiness = Some(readiness);
+        self
+    }
+
+    /// Makes the worker show doctor what its application declares, once that is known. For `vtq start`.
+    #[doc(hidden)]
+    pub fn declared(mut self, values: Arc<OnceLock<serde_json::Value>>) -> Self {
+        self.settings.declared = values;
         self
     }
 

@@ -5,6 +5,9 @@ module Vtq
     # One entry of recurring.yml.
     class Entry
       KEYS = %i[schedule class args command queue priority description].freeze
+      STORED = %i[
+        cron timezone queue kind payload priority max_attempts policy unique_key group_key exclusive_key
+      ].freeze
       # Each run gets these from its message.
       PER_RUN = %w[job_id provider_job_id enqueued_at scheduled_at].freeze
 
@@ -34,16 +37,16 @@ module Vtq
       end
 
       # @param sender [Sender]
-      # @return [Hash{Symbol => Object}] the values for {ADD}
+      # @return [Hash{Symbol => Object}] a schedule of the manifest, without its name
       def schedule(sender)
         # The slot must be the same in each migration.
         description = JobOptions.with_limit(sender.describe(job), Limit.of(job)&.keys(key.sum))
         description.merge(
           cron: cron.expression,
           timezone: cron.timezone,
-          payload: description[:payload].except(*PER_RUN),
+          payload: JSON.generate(description[:payload].except(*PER_RUN)),
           policy: description.slice(:timeout, :backoff).presence
-        )
+        ).slice(*STORED)
       end
 
       # @return [Array<String>]

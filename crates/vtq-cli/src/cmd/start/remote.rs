@@ -8,11 +8,11 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::time::sleep;
-use vtq::admin::SchemaState;
+use vtq::events;
 use vtq::signals::Signals;
 use vtq::worker::Stopped;
-use vtq::{ErrorKind, Vtq, events};
 
+use super::declare;
 use super::service::{Service, exit};
 use crate::args::Global;
 use crate::args::start::StartArgs;
@@ -20,7 +20,7 @@ use crate::exit::Exit;
 use crate::manifest::Manifest;
 use crate::report;
 use crate::runner::handlers::Handlers;
-use crate::runner::log::{Line, Log};
+use crate::runner::log::Line;
 use crate::runner::reload;
 use crate::runner::remote::Remote;
 use crate::runner::remote::children::Starting;
@@ -28,8 +28,6 @@ use crate::runner::remote::parent::{self, Parent};
 
 /// How long the worker may take to record the results that it has, after it has lost its parent.
 const SETTLE_LIMIT: Duration = Duration::from_secs(1);
-/// The interval between attempts to apply the manifest while the database is unavailable.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the worker, and reports an error to the parent instead of printing it.
 pub(super) async fn run_in_parent(
@@ -162,7 +160,8 @@ async fn work(
         has_aborted = true;
         aborted
     };
-    let stopped = service.run(handlers, Some(remote), prepare(manifest, vtq, args.once, log), watched).await;
+    let stopped =
+        service.run(handlers, Some(remote), declare::run(manifest, vtq, args.once, log), watched).await;
     if has_aborted {
         remote.print_undelivered_log();
         return stopped;
@@ -178,41 +177,4 @@ async fn work(
         () = remote.finish() => stopped,
         aborted = abort => aborted.map(|()| None),
     }
-}
-
-/// Applies the manifest. It waits while the database is unavailable.
-async fn prepare(manifest: &Manifest, vtq: &Vtq, is_once: bool, log: &Log) -> anyhow::Result<()> {
-    let mut has_warned = false;
-    loop {
-        let Err(error) = apply(manifest, vtq, is_once).await else { return Ok(()) };
-        let Some(cause) = error.downcast_ref::<vtq::Error>() else { return Err(error) };
-        let text = report::chain(&error);
-        // The worker can run with fewer privileges, and must not wait for one shard among several.
-        if cause.kind() == ErrorKind::PermissionDenied || (cause.is_retryable() && vtq.shards().len() > 1) {
-            log.emit(Line::new(
-                events::MANIFEST_NOT_APPLIED,
-                format!("queues and schedules were not updated: {text}"),
-            ));
-            return Ok(());
-        }
-        if !cause.is_retryable() {
-            return Err(error);
-        }
-        if !std::mem::replace(&mut has_warned, true) {
-            log.emit(Line::new(events::MANIFEST_DELAYED, format!("waiting for the database: {text}")));
-        }
-        sleep(RETRY_INTERVAL).await;
-    }
-}
-
-async fn apply(manifest: &Manifest, vtq: &Vtq, is_once: bool) -> anyhow::Result<()> {
-    // The worker reports a missing schema.
-    if vtq.schema_state().await? == SchemaState::Behind {
-        return Ok(());
-    }
-    let queues = manifest.apply_queues(vtq).await;
-    // A role may have the privilege to add subscriptions and schedules, but not to change queues.
-    let subscriptions = manifest.apply_subscriptions(vtq).await;
-    let schedules = if is_once { Ok(()) } else { manifest.apply_schedules(vtq).await };
-    queues.and(subscriptions).and(schedules)
 }

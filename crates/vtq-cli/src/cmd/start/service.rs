@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use vtq::signals::Signals;
@@ -70,19 +71,23 @@ impl<'a> Service<'a> {
         Ok(())
     }
 
-    /// Runs `prepare`, and then the worker. If `abort` completes, it returns `None` without waiting for the handlers.
+    /// Runs `prepare`, which returns what the application declares, and then the worker.
+    /// If `abort` completes, it returns `None` without waiting for the handlers.
     pub(super) async fn run(
         &self,
         handlers: Handlers,
         remote: Option<&Remote>,
-        prepare: impl Future<Output = anyhow::Result<()>>,
+        prepare: impl Future<Output = anyhow::Result<Option<Value>>>,
         abort: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<Option<Stopped>> {
         let Self { global, args, log, vtq, groups, shutdown, renews_credentials } = self;
         let traces = Traces::start(log);
         let name = Arc::new(OnceLock::new());
-        let worker =
-            builder(vtq, args, log, &handlers, &name, remote.cloned())?.spans(traces.is_on()).build()?;
+        let declared = Arc::new(OnceLock::new());
+        let worker = builder(vtq, args, log, &handlers, &name, remote.cloned())?
+            .spans(traces.is_on())
+            .declared(declared.clone())
+            .build()?;
         remote.iter().for_each(|remote| remote.set_health(worker.health()));
         if let Some(control) = handlers.pipe_control() {
             control.set_health(worker.health());
@@ -98,7 +103,9 @@ impl<'a> Service<'a> {
         let life = async {
             tokio::select! {
                 biased;
-                prepared = prepare => prepared?,
+                prepared = prepare => if let Some(values) = prepared? {
+                    let _ = declared.set(values);
+                },
                 () = shutdown.begun() => return Ok(Stopped::default()),
             }
             // The worker has its own connections.

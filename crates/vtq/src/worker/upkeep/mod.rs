@@ -2,7 +2,9 @@
 //! reports that it is alive, `progress.rs` stores its handlers' progress, `stuck.rs` reports those that are stuck,
 //! `outcome_errors.rs` reports that outcomes cannot be recorded, `stop.rs` records its shutdown, and `stats.rs`
 //! sends its statistics. `isolation.rs` shows that it isolates a suspect, and `unavailable.rs` that a handler is unavailable.
+//! `declarations.rs` stores what its application declares.
 
+mod declarations;
 pub(super) mod heartbeat;
 mod isolation;
 mod outcome_errors;
@@ -18,6 +20,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 use crate::worker::connection::Session;
 use crate::worker::shared::idle::KEEP_CONNECTIONS;
 use crate::worker::shared::state::Shared;
+use crate::worker::upkeep::declarations::RecordedDeclarations;
 use crate::worker::upkeep::heartbeat::Heartbeat;
 use crate::worker::upkeep::isolation::RecordedIsolation;
 use crate::worker::upkeep::outcome_errors::OutcomeErrors;
@@ -32,6 +35,7 @@ pub(super) struct Upkeep {
     pub(super) clock: Interval,
     renewal: Renewal,
     heartbeat: Heartbeat,
+    declarations: RecordedDeclarations,
     stuck: StuckHandlers,
     outcome_errors: OutcomeErrors,
     unavailable: UnavailableHandlers,
@@ -44,6 +48,7 @@ impl Upkeep {
             clock: clock(shared),
             renewal: Renewal::default(),
             heartbeat: Heartbeat::default(),
+            declarations: RecordedDeclarations::default(),
             stuck: StuckHandlers::default(),
             outcome_errors: OutcomeErrors::default(),
             unavailable: UnavailableHandlers::default(),
@@ -56,6 +61,7 @@ impl Upkeep {
         self.renewal.tick(shared, session).await;
         stop::record(shared, session).await;
         self.heartbeat.tick(shared, session).await;
+        self.declarations.tick(shared, session).await;
         self.stuck.tick(shared, session).await;
         self.outcome_errors.tick(shared, session).await;
         self.unavailable.tick(shared, session).await;

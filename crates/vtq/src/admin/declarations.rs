@@ -1,0 +1,67 @@
+//! Compares an application's declarations with the stored values, on the first shard. For `vtq start` and `vtq migrate`.
+
+use serde_json::Value;
+use tokio_postgres::Row;
+
+use crate::admin::query::{FromRow, Query};
+use crate::client::Vtq;
+use crate::error::Result;
+use crate::sql::call::column;
+use crate::sql::param::Params;
+
+const WHAT: &str = "compare the application's declarations";
+
+/// What an application declares, and what was stored before it wrote that. See `sql/admin/declared_values.sql`.
+#[derive(Debug)]
+pub struct Declarations {
+    /// The result of `vtq._declared_values`.
+    pub declared: Value,
+    /// `None` if the role may not read the stored values.
+    previous: Option<Value>,
+}
+
+/// A stored value that the application has added or changed.
+#[derive(Debug)]
+pub struct DeclaredChange {
+    /// The change in words, with both values.
+    pub says: String,
+    /// Whether the object is new.
+    pub is_added: bool,
+    /// Whether its queue is new too.
+    pub is_queue_new: bool,
+}
+
+impl FromRow for Declarations {
+    fn from_row(row: &Row, what: &str) -> Result<Self> {
+        Ok(Self { declared: column(row, "declared", what)?, previous: column(row, "previous", what)? })
+    }
+}
+
+impl FromRow for DeclaredChange {
+    fn from_row(row: &Row, what: &str) -> Result<Self> {
+        Ok(Self {
+            says: column(row, "says", what)?,
+            is_added: column(row, "is_added", what)?,
+            is_queue_new: column(row, "is_queue_new", what)?,
+        })
+    }
+}
+
+impl Vtq {
+    /// Reads the stored values that a manifest is about to replace.
+    #[doc(hidden)]
+    pub async fn declarations(&self, manifest: &Value) -> Result<Declarations> {
+        let statement = "SELECT declared, vtq._stored_values(declared) AS previous FROM vtq._declared_values($1) AS declared";
+        let params: Params<'_> = &[manifest];
+        Query::new(self, WHAT, statement, params).on(self.first().await?).await
+    }
+
+    /// Records that the manifest was written, and returns its changes.
+    #[doc(hidden)]
+    pub async fn record_declarations(&self, declarations: &Declarations) -> Result<Vec<DeclaredChange>> {
+        let Declarations { declared, previous: Some(previous) } = declarations else { return Ok(Vec::new()) };
+        let statement = "SELECT says, is_added, is_queue_new FROM vtq._record_declarations($1, $2)";
+        let params: Params<'_> = &[declared, previous];
+        Query::new(self, WHAT, statement, params).on(self.first().await?).await
+    }
+}

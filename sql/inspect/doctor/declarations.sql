@@ -1,0 +1,122 @@
+-- Doctor's finding about stored values that the running code does not declare.
+
+-- Finding declaration.differs: No running worker declares the stored value of an option, a subscription or a schedule.
+
+-- vtq._doctor_declarations: compares the stored values with what the workers have declared.
+--   queues   names of queues
+--   returns  as vtq._diagnose; the first 20 objects
+-- It is silent beside a worker whose declarations are unknown, and while a deployment may be in progress.
+CREATE OR REPLACE FUNCTION vtq._doctor_declarations(queues text[])
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    settled_at CONSTANT timestamptz := clock_timestamp() - vtq._deployment_time();
+    versions jsonb[];
+    compared jsonb;
+    item record;
+    wanted jsonb[];
+    found_ct integer := 0;
+BEGIN
+    IF NOT (has_table_privilege('vtq._worker', 'SELECT') AND has_table_privilege('vtq._declaration', 'SELECT')) THEN
+        RETURN;
+    END IF;
+    -- A crashed worker counts for a while, because it may be restarting.
+    versions := ARRAY(
+        SELECT DISTINCT w.declared FROM vtq._worker AS w
+        WHERE w.declared IS NOT NULL AND w.heartbeat_at > settled_at - w.poll_interval
+    );
+    IF versions = '{}' THEN
+        RETURN;
+    END IF;
+    SELECT jsonb_object_agg(i.key, i.value) INTO compared
+    FROM (
+        SELECT e.key, e.value FROM unnest(versions) AS v, jsonb_each(v) AS e
+        UNION ALL
+        SELECT vtq._declared_object(d.type, d.queue, d.name), to_jsonb(d) FROM vtq._declaration AS d
+    ) AS i
+    WHERE i.value ->> 'type' <> 'queue' AND i.value ->> 'queue' IN (SELECT unnest(queues));
+
+    FOR item IN
+        SELECT e.key AS object, d.type, d.name, coalesce(e.value #>> '{value,queue}', d.queue) AS queue, e.value -> 'value' AS value
+        FROM jsonb_each(vtq._stored_values(compared)) AS e, jsonb_to_record(e.value) AS d (type text, queue text, name text)
+        ORDER BY e.key COLLATE "C"
+    LOOP
+        wanted := ARRAY(SELECT v #> ARRAY[item.object, 'value'] FROM unnest(versions) AS v WHERE v ? item.object);
+        CONTINUE WHEN EXISTS (SELECT FROM unnest(wanted) AS w WHERE vtq._is_same_value(item.value, w));
+        CONTINUE WHEN wanted = '{}' AND NOT vtq._is_left_over(item.type, item.queue, item.name, item.value);
+        CONTINUE WHEN NOT vtq._is_deployment_over(item.type, item.queue, item.name, item.value = 'null');
+        code := 'declaration.differs';
+        severity := 'note';
+        object := item.object;
+        remedy := 'If the code is right, run the application''s migrate command again. Otherwise change the code';
+        IF wanted = '{}' THEN
+            says := 'it came from an application''s code, but no running worker declares it';
+            remedy := 'If it is obsolete, remove it: ' || CASE item.type
+                WHEN 'option' THEN format('vtq queue set %s --unset %s', item.queue, replace(item.name, '_', '-'))
+                WHEN 'schedule' THEN format('SELECT vtq.schedule_remove(%L);', item.name)
+                ELSE (
+                    SELECT format('SELECT vtq.unsubscribe(%L, %L, %L);', s.queue, s.pattern, nullif(s.kind, ''))
+                    FROM vtq._subscription AS s WHERE s.queue = item.queue AND vtq._subscription_name(s) = item.name
+                )
+            END;
+        ELSIF item.value = 'null' THEN
+            says := 'the running workers declare it, but it is not stored';
+        ELSE
+            says := 'no running worker declares the stored value. It has '
+                || vtq._value_differences(item.value, wanted[1], '%s %s instead of %s');
+        END IF;
+        RETURN NEXT;
+        found_ct := found_ct + 1;
+        EXIT WHEN found_ct = 20;
+    END LOOP;
+END;
+$$;
+
+-- vtq._is_left_over: whether a stored value came from a declaration, and has an effect.
+CREATE OR REPLACE FUNCTION vtq._is_left_over(type text, queue text, name text, stored jsonb)
+RETURNS boolean
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT stored <> 'null'
+        AND EXISTS (
+            SELECT FROM vtq._declaration AS d WHERE (d.queue, d.type, d.name) = ($2, $1, $3) AND vtq._is_same_value(stored, d.value)
+        )
+        AND NOT (type = 'option' AND vtq._is_same_value(stored, vtq._defaults()))
+$$;
+
+-- vtq._is_deployment_over: whether the workers of an object's queue show what should be stored.
+--   is_missing   whether the object is not stored. That is right if any of those workers, or a recent migration, omits it
+CREATE OR REPLACE FUNCTION vtq._is_deployment_over(type text, queue text, name text, is_missing boolean)
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    at CONSTANT timestamptz := clock_timestamp();
+    settled_at CONSTANT timestamptz := at - vtq._deployment_time();
+    object CONSTANT text := vtq._declared_object(type, queue, name);
+BEGIN
+    IF EXISTS (SELECT FROM vtq._declaration AS d WHERE (d.queue, d.type, d.name) = ($2, $1, $3) AND d.declared_at > settled_at)
+        OR is_missing AND EXISTS (SELECT FROM vtq._declaration AS d WHERE d.queue = $2 AND d.declared_at > settled_at)
+    THEN
+        RETURN false;
+    END IF;
+    RETURN (
+        SELECT bool_and(w.declared IS NOT NULL AND (NOT is_missing OR w.declared ? object))
+            AND bool_or(w.started_at < settled_at AND w.heartbeat_at > at - vtq._worker_silence(w.worker_id))
+        FROM vtq._worker AS w
+        WHERE w.heartbeat_at > settled_at - w.poll_interval AND (
+            queue = ANY (w.queues)
+            OR w.declared ?| ARRAY[object, vtq._declared_object('queue', queue, '')]
+            -- A worker of an earlier release may declare any queue.
+            OR w.version ~ '^0[.][1-5][.]'
+        )
+    ) IS TRUE;
+END;
+$$;
