@@ -661,6 +661,7 @@ q.rate_limit IS NOT NULL AS has_rate_limit, \
 q.circuit_breaker AS has_breaker, EXISTS (SELECT FROM vtq._open_breaker(b.queue)) AS is_breaker_open, \
 coalesce(((SELECT vtq._older_workers($1)) ->> b.queue)::integer, 0) AS older_ct \
 FROM vtq._worker_heartbeat($1, $2, $3, $4, $5, $6, $7, $8) AS b JOIN vtq._queue AS q ON q.queue = b.queue";
+pub(crate) const CLAIM_WITH_OUTLOOK: &str = (files!("statements/claim_with_outlook"))[0].text;
 pub(crate) const RECORD_DECLARATIONS: &str = "SELECT vtq._record_worker_declarations($1, $2)";
 pub(crate) const WORKER_STOPS: &str = "SELECT vtq._worker_stops($1)";
 /// Notifies the listener's private channel. A connection that receives this notification also receives queue

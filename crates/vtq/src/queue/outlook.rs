@@ -1,5 +1,6 @@
 //! The messages that a nearly empty queue had just before a worker's read. They usually make a check unnecessary.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use tokio_postgres::Row;
@@ -11,8 +12,6 @@ use crate::sql::{self, call};
 
 /// A queue with this many messages has no outlook.
 const MAX_MESSAGES: usize = 32;
-/// Neither has a table of this size, in which the query could scan many dead rows.
-const MAX_BYTES: usize = 1024 * 1024;
 
 /// One message of the outlook.
 #[derive(Debug, Clone, Copy)]
@@ -27,27 +26,12 @@ pub(crate) struct Upcoming {
 /// Returns a claim whose rows also have the outlook. Without messages, it returns one row with a null `msg_id`.
 /// Its additional parameter is the worker's ID.
 pub(super) fn claim(queue: &QueueName) -> String {
-    let claim = sql::per_queue::claim(queue, "read");
-    format!(
-        r#"SELECT c.*, g.has_outlook, o.*
-FROM (
-    SELECT pg_relation_size('vtq."{queue}"', 'main') < {MAX_BYTES} AND CASE
-        WHEN pg_relation_size('vtq._batch_count', 'main') = 0 THEN true
-        ELSE vtq._queues_with_batches(ARRAY[$1]) = '{{}}'
-    END AND EXISTS (
-        SELECT FROM vtq._sleeper AS s WHERE s.queue = '{queue}' AND s.worker_id = $11 AND s.until > statement_timestamp()
-    ) AS has_outlook
-) AS g
-CROSS JOIN LATERAL (
-    SELECT array_agg(u.msg_id) AS ids, array_agg(u.is_own) AS are_own,
-        array_agg(date_part('epoch', u.due_at) - date_part('epoch', statement_timestamp())) AS seconds
-    FROM (
-        SELECT m.msg_id, vtq._is_leased_to(m, $6) IS TRUE AS is_own, coalesce(m.arrives_at, greatest(m.vt, m.ready_at)) AS due_at
-        FROM vtq."{queue}" AS m WHERE g.has_outlook ORDER BY m.msg_id DESC LIMIT {MAX_MESSAGES}
-    ) AS u
-) AS o
-LEFT JOIN ({claim}) AS c ON true"#
-    )
+    static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
+        let code: Vec<_> = sql::CLAIM_WITH_OUTLOOK.lines().filter(|line| !line.starts_with("--")).collect();
+        code.join("\n").trim().replace("MAX_MESSAGES", &MAX_MESSAGES.to_string())
+    });
+    // Queue names are lower case, so none contains a placeholder.
+    TEMPLATE.replace("QUEUE", queue.as_str()).replace("CLAIM", &sql::per_queue::claim(queue, "read"))
 }
 
 /// Decodes any row of that claim. Returns `None` if the queue is too large, has an open batch, or lacks the worker's announcement.

@@ -1,7 +1,7 @@
 //! A dedicated connection for one part of the engine, which reconnects automatically.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -19,7 +19,7 @@ use crate::worker::plans::CachedPlans;
 use crate::worker::shared::distance::RoundTrip;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::state::Shared;
-use crate::worker::stall::Statement;
+use crate::worker::stall::{Stalls, Statement};
 
 /// The minimum timeout of the settler's statements. Recording a batch can take several round trips. On a slow network a
 /// shorter timeout would drop a working connection, and reconnecting loses more leases than waiting does.
@@ -110,14 +110,11 @@ pub(super) struct Session {
     open: Option<Open>,
     /// When the last statement was sent.
     asked_at: Mutex<Moment>,
-    /// How long the last statement took, unless a lock has delayed it.
-    last_took: Mutex<Duration>,
+    stalls: Mutex<Stalls>,
     /// Only the fetcher measures it.
     pub(super) round_trip: RoundTrip,
     /// A time of the server, and when the statement that returned it was sent.
     server_clock: Option<(DateTime<Utc>, Moment)>,
-    /// When a statement that met a stall was sent. Cleared by `take_outage`.
-    stalled_at: Mutex<Option<Moment>>,
     /// When the database stopped responding on this connection.
     lost_at: Option<Moment>,
     /// The start of an outage so long that leases may have expired. Cleared by `take_outage`.
@@ -221,10 +218,9 @@ impl Session {
             part,
             open: None,
             asked_at: Mutex::new(Moment::now()),
-            last_took: Mutex::default(),
+            stalls: Mutex::default(),
             round_trip: RoundTrip::default(),
             server_clock: None,
-            stalled_at: Mutex::default(),
             lost_at: None,
             unavailable_since: None,
             primary: None,
@@ -254,10 +250,7 @@ impl Session {
             match opened {
                 // This does not prove that the database is back: a standby accepts connections too. See `worked`.
                 Ok(open) => {
-                    // A paused pooler can also delay the login.
-                    if began.elapsed() >= Statement::Other.stall() {
-                        lock(&self.stalled_at).get_or_insert(began);
-                    }
+                    self.stalls().after_login(began, began.elapsed());
                     self.adopt(open);
                 }
                 Err(error) => {
@@ -314,10 +307,14 @@ impl Session {
         self.lost_at.get_or_insert(broke_at.unwrap_or(at));
     }
 
+    pub(super) fn stalls(&self) -> MutexGuard<'_, Stalls> {
+        lock(&self.stalls)
+    }
+
     /// Returns and clears the start of an outage or a stall in which leases may have expired.
     pub(super) fn take_outage(&mut self) -> Option<Moment> {
         self.record_outage();
-        self.unavailable_since.take().or(lock(&self.stalled_at).take())
+        self.unavailable_since.take().or(self.stalls().take())
     }
 
     fn record_outage(&mut self) {
@@ -401,10 +398,8 @@ impl Session {
             None => tokio::time::timeout(limit, operation).await.map_err(|_| Error::timeout(what, limit))?,
         };
         // A lock timeout concerns only one queue, whose reader handles it.
-        let is_locked = answer.as_ref().is_err_and(Error::is_lock_timeout);
-        let took = began.elapsed();
-        if !is_locked && statement.has_stalled(took, std::mem::replace(&mut lock(&self.last_took), took)) {
-            lock(&self.stalled_at).get_or_insert(began);
+        if !answer.as_ref().is_err_and(Error::is_lock_timeout) {
+            self.stalls().after_statement(statement, began, began.elapsed());
         }
         answer
     }

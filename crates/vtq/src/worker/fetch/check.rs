@@ -54,8 +54,8 @@ impl Fetcher<'_> {
         for (&queue, finding) in block.iter().zip(findings) {
             self.planner.after_check(queue, finding, now);
             if finding.ready_ct == 0 && finding.due_in.is_none() && !finding.is_blocked {
-                self.readers[queue].forget_outage();
-            } else if self.readers[queue].expired_since().is_some() {
+                self.session.stalls().end_renewal(queue);
+            } else if self.readers[queue].expired_since(&self.session).is_some() {
                 // The read first renews the leases that an outage has left about to expire.
                 self.planner.note(queue, News::Unblocked, now);
             }

@@ -99,6 +99,7 @@ impl<'a> Fetcher<'a> {
             .extend(shared.queues.indexes().skip(self.readers.len()).map(|queue| Reader::new(shared, queue)));
         for &queue in added.iter().chain(removed) {
             self.readers[queue] = Reader::new(shared, queue);
+            self.session.stalls().reset(queue);
             lock(&shared.queues[queue].breaker).reset(Instant::now());
         }
         for &queue in added {
@@ -158,7 +159,13 @@ impl<'a> Fetcher<'a> {
             let has_leases = shared.deliveries().of(&[queue]) > 0;
             Status { has_room: has_room[served.source.capsule], load, has_leases, workers, rank, retry_at }
         };
-        self.planner.update(is_listening, status, shared.take_heard(), now);
+        let heard = shared.take_heard();
+        for &(queue, what) in &heard {
+            if self.planner.shows_write(queue, what) {
+                self.session.stalls().note_writable(queue, now);
+            }
+        }
+        self.planner.update(is_listening, status, heard, now);
         if (!shared.may_read() || self.has_paused_pool()) && shared.deliveries().len() == 0 {
             // A suspect of another shard may run for hours. This fetcher is not stalled meanwhile.
             self.note_try();
@@ -215,7 +222,9 @@ impl<'a> Fetcher<'a> {
         // The statements before the claim may keep failing, for example behind a lock. That is not a stalled worker.
         self.note_try();
         let now = Instant::now();
-        if self.planner.needs_probe(queue, self.shared.visibility_timeout(queue), now)
+        let may_be_locked =
+            self.session.stalls().may_be_locked(queue, self.shared.visibility_timeout(queue), now);
+        if self.planner.needs_probe(queue, may_be_locked)
             || read.is_in_series && self.session.round_trip.needs_probe(now)
         {
             self.probe_locks(queue, &client).await?;
@@ -230,6 +239,7 @@ impl<'a> Fetcher<'a> {
             }
         };
         self.session.note_queue(queue, report.found > 0);
+        self.session.stalls().after_read(queue, report.found, Instant::now());
         self.planner.after_read(read, report, Instant::now());
         // The messages start before the sweep, which may take long.
         if report.found > 0 {
@@ -250,7 +260,7 @@ impl<'a> Fetcher<'a> {
             self.readers[queue].probe_again_soon();
             return None;
         }
-        self.planner.after_probe(queue, Instant::now());
+        self.session.stalls().note_writable(queue, Instant::now());
         Some(())
     }
 
@@ -258,7 +268,7 @@ impl<'a> Fetcher<'a> {
     async fn sweep(&mut self, queue: usize) {
         if let Some(client) = self.connect().await
             // Leases that expired in an outage still belong to their workers. The next read renews them first.
-            && self.readers[queue].expired_since().is_none()
+            && self.readers[queue].expired_since(&self.session).is_none()
             && let Err(error) = self.readers[queue].sweeper.run(self.shared, queue, &self.session, &client).await
         {
             self.back_off(queue, error).await;
@@ -271,7 +281,7 @@ impl<'a> Fetcher<'a> {
         let client = self.reclaim().await?;
         let outages = [self.session.take_outage(), self.shared.suspensions.take(self.shared.half_lease())];
         if let Some(since) = outages.into_iter().flatten().max_by_key(|since| since.elapsed()) {
-            self.readers.iter_mut().for_each(|reader| reader.record_outage(since));
+            self.session.stalls().require_renewal(0..self.readers.len(), since);
         }
         Some(client)
     }
@@ -303,7 +313,7 @@ impl<'a> Fetcher<'a> {
             && self.discovery.is_gone(queue, &self.session, &client).await
         {
             self.shared.request_search();
-        } else if self.readers[queue].note_error(&error) && !error.is_retryable() {
+        } else if self.readers[queue].note_error(&self.session, &error) && !error.is_retryable() {
             self.permanent_error = Some(error);
         }
     }
@@ -418,7 +428,7 @@ mod tests {
             is_in_series: false,
             may_replace_check: false,
         };
-        fetcher.planner.after_probe(0, Instant::now());
+        fetcher.session.stalls().note_writable(0, Instant::now());
         fetcher.session.set_server_time(chrono::Utc::now() - Duration::from_secs(3600));
 
         assert_eq!(fetcher.read(read, 1).await, Some(0));
@@ -445,7 +455,7 @@ mod tests {
         let lender = Lender::default();
         let mut fetcher = Fetcher::new(&shared, &lender);
         // After such a long wait, each read begins with the renewal of expired leases.
-        fetcher.readers[0].record_outage(Moment::now());
+        fetcher.session.stalls().require_renewal([0], Moment::now());
         *lock(&shared.last_claim) = Instant::now().checked_sub(SILENCE);
         assert_eq!(health.condition(), Condition::Stalled);
 

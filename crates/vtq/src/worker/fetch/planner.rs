@@ -206,13 +206,14 @@ impl Planner {
         queues.iter().any(|&queue| self.queues[queue].as_ref().is_some_and(QueuePlan::is_in_series))
     }
 
-    /// Returns whether a lock may have kept workers from extending their leases, so that a probe must precede the read.
-    pub(super) fn needs_probe(&self, queue: usize, lease: Duration, now: Instant) -> bool {
-        self.queues[queue].as_ref().is_some_and(|plan| plan.needs_probe(lease, now))
+    /// Returns whether a probe must precede the next read.
+    pub(super) fn needs_probe(&self, queue: usize, may_be_locked: bool) -> bool {
+        self.queues[queue].as_ref().is_some_and(|plan| plan.needs_probe(may_be_locked))
     }
 
-    pub(super) fn after_probe(&mut self, queue: usize, now: Instant) {
-        self.plan(queue).note_writable(now);
+    /// Returns whether this is a sender's notification that the worker has asked for.
+    pub(super) fn shows_write(&self, queue: usize, heard: Heard) -> bool {
+        matches!((heard, self.queues.get(queue)), (Heard::Notification, Some(Some(plan))) if plan.is_announced())
     }
 
     pub(super) fn after_read(&mut self, read: Read, report: ReadReport, now: Instant) {

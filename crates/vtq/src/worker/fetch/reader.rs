@@ -62,8 +62,6 @@ pub(super) struct Reader<'a> {
     pub(super) sweeper: Sweeper,
     pub(super) prober: Prober<'a>,
     backoff: QueueBackoff,
-    /// The start of an outage or suspension in which leases may have expired. They are renewed before the next claim.
-    unavailable_since: Option<Moment>,
     /// The most isolation among the suspects that the next claim will probably return. It limits the claim's size.
     expected_isolation: Option<Isolation>,
     /// Claims may have passed over the suspects that need more isolation than this.
@@ -89,7 +87,6 @@ impl<'a> Reader<'a> {
             sweeper: Sweeper::default(),
             prober: Prober::new(shared, queue),
             backoff: QueueBackoff::default(),
-            unavailable_since: None,
             expected_isolation: None,
             skipped_above: Isolation::Worker,
             logged_errors: HashSet::new(),
@@ -249,7 +246,7 @@ impl<'a> Reader<'a> {
     /// After an outage, extends the leases that expired during it, so that their workers have time to reconnect. See
     /// `vtq._renew_lapsed`.
     async fn renew_lapsed(&mut self, session: &Session, client: &CachingClient) -> Result<()> {
-        let Some(since) = self.expired_since() else { return Ok(()) };
+        let Some(since) = self.expired_since(session) else { return Ok(()) };
         // If the commit waited long for a standby, the renewed leases may be about to expire, so renew them again.
         for _ in 0..2 {
             let began = Instant::now();
@@ -261,14 +258,16 @@ impl<'a> Reader<'a> {
                 break;
             }
         }
-        self.unavailable_since = None;
+        session.stalls().end_renewal(self.queue);
         self.backoff.since = self.backoff.since.map(|_| Moment::now());
         Ok(())
     }
 
     /// The start of an outage or of this queue's errors, if renewals may have failed for half a lease or longer.
-    pub(super) fn expired_since(&self) -> Option<Moment> {
-        self.unavailable_since
+    pub(super) fn expired_since(&self, session: &Session) -> Option<Moment> {
+        session
+            .stalls()
+            .unrenewed_since(self.queue)
             .or(self.backoff.since.filter(|since| since.elapsed() >= self.shared.half_lease()))
     }
 
@@ -372,22 +371,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn record_outage(&mut self, since: Moment) {
-        self.unavailable_since.get_or_insert(since);
-    }
-
-    /// Skips the renewal of leases after an outage, because the queue has none.
-    pub(super) fn forget_outage(&mut self) {
-        self.unavailable_since = None;
-    }
-
     /// Postpones the next read after an error, and returns whether the error is persistent.
-    pub(super) fn note_error(&mut self, error: &Error) -> bool {
+    pub(super) fn note_error(&mut self, session: &Session, error: &Error) -> bool {
         // The queue itself may be missing, and may be recreated with all its functions.
         self.lacked_quick_claim = None;
         self.probe_error = None;
         if error.is_lock_timeout() {
-            self.record_outage(Moment::now());
+            session.stalls().require_renewal([self.queue], Moment::now());
         }
         self.backoff.note(self.shared, self.queue, error)
     }

@@ -94,8 +94,6 @@ pub(super) struct QueuePlan {
     /// Set while checks find messages that no sender has notified, as under two-phase commit.
     unnotified_until: Option<Instant>,
     last_notification: Option<Instant>,
-    /// When a notification, a read or a probe last showed that the table is not locked.
-    writable_at: Option<Instant>,
     /// Whether the next read is only for a blocked queue, in which a check has found no expired lease.
     is_only_blocked: bool,
     last_read: Option<Instant>,
@@ -136,7 +134,6 @@ impl QueuePlan {
             review: None,
             unnotified_until: None,
             last_notification: None,
-            writable_at: None,
             is_only_blocked: false,
             last_read: None,
             last_check: None,
@@ -164,14 +161,9 @@ impl QueuePlan {
         self.has_backlog || self.pace.is_stream()
     }
 
-    /// A lease has at least two thirds of its duration left when a lock begins, and a claim may be late by half of it.
-    pub(super) fn needs_probe(&self, lease: Duration, now: Instant) -> bool {
-        let may_be_locked = self.writable_at.is_none_or(|at| now - at >= lease / 6);
+    /// Returns whether the next read follows an error, or could take a lease that has expired behind a lock.
+    pub(super) fn needs_probe(&self, may_be_locked: bool) -> bool {
         self.status.retry_at.is_some() || may_be_locked && !self.is_only_blocked
-    }
-
-    pub(super) fn note_writable(&mut self, now: Instant) {
-        self.writable_at = Some(now);
     }
 
     fn takes_turns(&self) -> bool {
@@ -227,7 +219,6 @@ impl QueuePlan {
             _ if !self.is_announced() => {}
             Heard::Notification => {
                 self.last_notification = Some(now);
-                self.note_writable(now);
                 self.turn.count_notification();
                 self.expected_ct += usize::from(self.expect_message(now));
             }
@@ -449,10 +440,6 @@ impl QueuePlan {
         let expected_ct = std::mem::take(&mut self.expected_ct);
         if report.found > 0 || expected_ct > 0 {
             self.last_activity = now;
-        }
-        // An empty read writes nothing, and so passes some modes of locks.
-        if report.found > 0 {
-            self.note_writable(now);
         }
         let is_unnotified = self.last_notification.is_none_or(|at| now > at + LINGER);
         if report.found > 0 && (read.follows_check || self.has_backlog) && is_unnotified {

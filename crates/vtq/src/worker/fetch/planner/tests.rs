@@ -280,16 +280,15 @@ fn worker_prefetches_only_during_a_backlog() {
 
 #[test]
 fn read_needs_a_probe_unless_the_table_was_recently_written() {
-    let (now, lease) = (Instant::now(), Duration::from_secs(30));
-    let report = |found| ReadReport { found, is_full: false, must_look_back: false, remainder: None };
-    assert!(after_a_read(report(0), now).needs_probe(0, lease, now));
+    let report = ReadReport { found: 1, is_full: false, must_look_back: false, remainder: None };
 
-    let mut planner = after_a_read(report(1), now);
+    let planner = after_a_read(report, Instant::now());
 
-    let later = now + lease / 6;
-    assert_eq!([now, later].map(|at| planner.needs_probe(0, lease, at)), [false, true]);
-    planner.hear(0, Heard::Notification, later);
-    assert!(!planner.needs_probe(0, lease, later));
+    assert_eq!([false, true].map(|may_be_locked| planner.needs_probe(0, may_be_locked)), [false, true]);
+    assert_eq!(
+        [Heard::Notification, Heard::OwnHint].map(|heard| planner.shows_write(0, heard)),
+        [true, false]
+    );
 }
 
 #[test]
@@ -300,7 +299,7 @@ fn idle_queue_with_waiting_lanes_needs_no_probe_until_a_lease_expires() {
 
     planner.after_check(0, Finding { is_blocked: true, due_in: Some(lease), ..Finding::default() }, now);
 
-    assert!(!planner.needs_probe(0, lease, now));
+    assert!(!planner.needs_probe(0, true));
     planner.update(true, |_| Status::default(), Vec::new(), now + lease);
-    assert!(planner.needs_probe(0, lease, now + lease));
+    assert!(planner.needs_probe(0, true));
 }
