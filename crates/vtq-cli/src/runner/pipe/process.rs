@@ -11,7 +11,7 @@ use vtq::events;
 
 use super::group_memory::GroupMemory;
 use super::line::{self, Keys};
-use super::log_entries::{LogEntries, Meaning};
+use super::log_entries::{CANDIDATE_TIMEOUT, Candidate, Event, LogEntries, Verdict};
 use super::starts::{Started, Starts};
 use super::stdin::Stdin;
 use super::stdout::{IdleState, MAX_REPLY, Printed, Stdout};
@@ -33,10 +33,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(300);
 const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// If no reply follows stray output within this time, that output may have been meant as the reply.
 const REPLY_OVERDUE: Duration = Duration::from_secs(10);
-/// A candidate counts as the reply if its process neither replies nor exits within this time.
-const CANDIDATE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same for one with the message's ID, from a command that has never sent a plain reply.
-const LIKELY_CANDIDATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a child may take to exit after its input is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After each of a child's first replies, vtq briefly waits for extra output. This detects a program that replies twice
@@ -93,16 +89,6 @@ struct Exchange {
     trailing_reply: Option<Vec<u8>>,
     candidate: Option<Candidate>,
     request_bytes: usize,
-}
-
-/// The latest log entry that may be the reply. See `log_entries.rs`.
-#[derive(Debug)]
-struct Candidate {
-    keys: Keys,
-    line: Vec<u8>,
-    printed_at: Instant,
-    /// Whether an earlier one had the same keys, which then identify no reply.
-    is_repeat: bool,
 }
 
 /// Why there was no reply.
@@ -217,7 +203,7 @@ impl Process {
                 biased;
                 written = self.stdin.write(request.line), if !is_written => written.map_err(|_| ReplyError::Gone)?,
                 () = &mut check => {
-                    reply = reply.or_else(|| self.check_candidate(request));
+                    reply = reply.or_else(|| self.check_candidate());
                     check.set(sleep(self.check(request).await?));
                 }
                 printed = self.stdout.read(Some(request.context)) => reply = reply.or(self.receive(printed, request).await?),
@@ -234,11 +220,8 @@ impl Process {
         match printed {
             Printed::Reply(reply) => {
                 self.set_read(request.context);
-                // Another process may have shown in the meantime that entries with these keys are replies.
-                if let Some(Candidate { keys, .. }) = self.exchange.candidate.take()
-                    && line::kind(&reply) != line::Kind::LogEntry(keys)
-                {
-                    self.stdout.log_entries.learn(keys, Meaning::Log);
+                if let Some(candidate) = self.exchange.candidate.take() {
+                    self.stdout.log_entries.after_reply(&candidate, line::kind(&reply));
                 }
                 Ok(Some(reply))
             }
@@ -256,11 +239,9 @@ impl Process {
                 Ok(None)
             }
             Printed::End if self.exchange.candidate.is_some() => {
-                if self.has_crashed_after_log(request).await {
-                    Err(ReplyError::Gone)
-                } else {
-                    Ok(self.accept_candidate())
-                }
+                let has_crashed = self.verdict(Event::End) == Some(Verdict::ReplyUnlessCrashed)
+                    && self.wait().await.is_some_and(|status| !status.success());
+                if has_crashed { Err(ReplyError::Gone) } else { Ok(self.accept_candidate()) }
             }
             Printed::End => {
                 if self.stdin.is_open() {
@@ -272,56 +253,40 @@ impl Process {
     }
 
     fn hold_candidate(&mut self, keys: Keys, line: Vec<u8>, context: &Context) {
-        let earlier = self.exchange.candidate.take().map(|earlier| earlier.keys);
-        match earlier {
+        let mut candidate = Candidate::new(keys, line, context.lease().id, Instant::now());
+        match &self.exchange.candidate {
             // The handler may have finished in time.
             None => context.excuse(CANDIDATE_TIMEOUT + OUTPUT_INTERVAL),
-            Some(earlier) if earlier != keys => self.stdout.log_entries.learn(earlier, Meaning::Log),
-            Some(_) => {}
+            Some(earlier) => self.stdout.log_entries.replace(earlier, &mut candidate),
         }
-        let is_repeat = earlier == Some(keys);
-        self.exchange.candidate = Some(Candidate { keys, line, printed_at: Instant::now(), is_repeat });
+        self.exchange.candidate = Some(candidate);
+    }
+
+    /// Returns `None` if there is no candidate.
+    fn verdict(&self, event: Event) -> Option<Verdict> {
+        Some(self.stdout.log_entries.verdict(self.exchange.candidate.as_ref()?, event, self.stdin.is_open()))
     }
 
     /// Closes the input if no reply has followed the candidate. Returns the candidate if that has no effect either.
-    fn check_candidate(&mut self, request: &Request<'_>) -> Option<Vec<u8>> {
-        let candidate = self.exchange.candidate.as_ref()?;
-        let waited = candidate.printed_at.elapsed();
-        let reply = Reply::in_last_line(&candidate.line, request.context.lease().id);
-        let is_likely =
-            reply.is_some_and(|reply| reply.has_msg_id()) && !self.stdout.log_entries.has_plain_replies();
-        let limit = if is_likely { LIKELY_CANDIDATE_TIMEOUT } else { CANDIDATE_TIMEOUT };
-        if waited >= self.stdout.log_entries.reply_wait() {
+    fn check_candidate(&mut self) -> Option<Vec<u8>> {
+        let verdict = self.verdict(Event::Silence { until: Instant::now() })?;
+        if verdict != Verdict::Wait {
             self.stdin.close();
         }
-        if waited >= limit { self.accept_candidate() } else { None }
+        if verdict == Verdict::Reply { self.accept_candidate() } else { None }
     }
 
-    /// Waits for the exit, and returns whether it contradicts a candidate that reports a success.
-    async fn has_crashed_after_log(&mut self, request: &Request<'_>) -> bool {
-        let candidate = self.exchange.candidate.as_ref();
-        let reply = candidate.and_then(|one| Reply::in_last_line(&one.line, request.context.lease().id));
-        // Some handlers exit with an error at the end of their input.
-        let is_unexpected = self.stdin.is_open() || self.stdout.log_entries.has_plain_replies();
-        is_unexpected
-            && reply.is_some_and(|reply| reply.outcome() == "done")
-            && self.wait().await.is_some_and(|status| !status.success())
-    }
-
-    /// Returns the candidate without waiting longer, and closes the input if there is one. A handler that replies
-    /// without a logger has none, because its job is probably still running.
+    /// Returns a candidate that counts as the reply at the end of a drain, and then closes the input.
     pub(super) fn take_candidate(&mut self) -> Option<Vec<u8>> {
-        let candidate = self.exchange.candidate.take_if(|_| !self.stdout.log_entries.has_plain_replies())?;
+        let verdict = self.verdict(Event::DrainEnd)?;
+        let candidate = self.exchange.candidate.take_if(|_| verdict == Verdict::Reply)?;
         self.stdin.close();
         Some(candidate.line)
     }
 
     fn accept_candidate(&mut self) -> Option<Vec<u8>> {
         let candidate = self.exchange.candidate.take()?;
-        // A process that has ended by itself may have crashed before its reply.
-        if !self.stdin.is_open() && !candidate.is_repeat {
-            self.stdout.log_entries.learn(candidate.keys, Meaning::Reply);
-        }
+        self.stdout.log_entries.accept(&candidate, self.stdin.is_open());
         self.stdin.close();
         Some(candidate.line)
     }
