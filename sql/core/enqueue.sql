@@ -72,7 +72,7 @@ BEGIN
         entering := entering || m;
         keys := keys || m.unique_key;
         has_members := has_members OR m.batch_id IS NOT NULL;
-        has_awaited := has_awaited OR m.is_awaited IS TRUE;
+        has_awaited := has_awaited OR vtq._wants_result(m.is_awaited);
     END LOOP;
 
     IF origin = 'scheduled' THEN
@@ -103,7 +103,7 @@ BEGIN
         PERFORM vtq._check_reentered_keys(queue, keys, ids, origin);
     END IF;
     IF has_awaited AND origin IN ('moved', 'redirected') THEN
-        PERFORM vtq._move_requests(from_queue, ARRAY(SELECT CASE WHEN e.is_awaited THEN e.msg_id END FROM unnest(entering) AS e), queue, ids);
+        PERFORM vtq._move_requests(from_queue, ARRAY(SELECT CASE WHEN vtq._wants_result(e.is_awaited) THEN e.msg_id END FROM unnest(entering) AS e), queue, ids);
     END IF;
     IF origin IN ('moved', 'redirected') THEN
         PERFORM vtq._move_steps(from_queue, o.old_ids, queue, ids),

@@ -29,7 +29,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._removal_of(m anyelement)
 RETURNS vtq._removal LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    SELECT CASE WHEN m.unique_key IS NOT NULL OR m.lane IS NOT NULL OR m.batch_id IS NOT NULL OR m.is_awaited IS NOT NULL THEN ROW(
+    SELECT CASE WHEN m.unique_key IS NOT NULL OR m.lane IS NOT NULL OR m.batch_id IS NOT NULL OR vtq._records_outcome(m.is_awaited) THEN ROW(
         m.msg_id, m.unique_key, m.unique_for, m.lane, vtq._lane_position(m),
         CASE WHEN vtq._is_head(m) THEN 'head' WHEN vtq._is_arriving(m) THEN 'arriving' END, m.batch_id, m.is_awaited
     )::vtq._removal END
@@ -39,7 +39,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._removal_of_dead_letter(d anyelement)
 RETURNS vtq._removal LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    SELECT CASE WHEN d.unique_key IS NOT NULL OR d.group_key IS NOT NULL OR d.batch_id IS NOT NULL OR d.is_awaited IS NOT NULL THEN ROW(
+    SELECT CASE WHEN d.unique_key IS NOT NULL OR d.group_key IS NOT NULL OR d.batch_id IS NOT NULL OR vtq._records_outcome(d.is_awaited) THEN ROW(
         d.msg_id, d.unique_key, d.unique_for, vtq._lane(d.group_key, NULL), NULL,
         CASE WHEN d.group_key IS NOT NULL THEN 'dead_letter' END, d.batch_id, d.is_awaited
     )::vtq._removal END
@@ -49,4 +49,4 @@ $$;
 -- For the other reasons, a unique key needs no work.
 CREATE OR REPLACE FUNCTION vtq._has_effects(r vtq._removal)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT r.lane IS NOT NULL OR r.batch_id IS NOT NULL OR r.is_awaited IS NOT NULL $$;
+AS $$ SELECT r.lane IS NOT NULL OR r.batch_id IS NOT NULL OR vtq._records_outcome(r.is_awaited) $$;

@@ -3,7 +3,7 @@
 -- A request sets is_awaited on the message, so every way out of the queue reaches vtq._end_results. A result is pending for
 -- as long as its message is queued. That is derived and never stored, so a redrive or an undo needs no further step.
 --
--- A scheduled run without a request has is_awaited = false, and a row whose keep is 0. That row stores only how the run ended.
+-- A scheduled run without a request (vtq._is_tracked_run) has a row that stores only how it ended: see vtq._is_requested.
 
 -- vtq.request_result: asks for the result of a queued message. Call it in the transaction of the send.
 --   queue, msg_id   the message. If it is no longer queued, nothing changes
@@ -40,7 +40,7 @@ BEGIN
         WITH marked AS (
             UPDATE vtq.%1$I AS m
             SET is_awaited = true, headers = vtq._awaited_headers(m.headers, true)
-            WHERE m.msg_id = $1 AND (m.is_awaited AND m.headers ? 'vtq_result') IS NOT TRUE
+            WHERE m.msg_id = $1 AND (vtq._wants_result(m.is_awaited) AND m.headers ? 'vtq_result') IS NOT TRUE
         )
         SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = $1
     $sql$, queue) INTO is_queued USING msg_id;
@@ -112,9 +112,9 @@ BEGIN
         PERFORM vtq_citus.reject_remote(queue, msg_ids);
     END IF;
     RETURN QUERY EXECUTE format($sql$
-        SELECT i.msg_id, CASE WHEN m.is_awaited THEN 'pending' ELSE coalesce(r.state, 'unknown') END, r.result,
+        SELECT i.msg_id, CASE WHEN vtq._wants_result(m.is_awaited) THEN 'pending' ELSE coalesce(r.state, 'unknown') END, r.result,
             CASE
-                WHEN m.is_awaited THEN NULL
+                WHEN vtq._wants_result(m.is_awaited) THEN NULL
                 WHEN i.is_foreign THEN 'this ID was issued by an earlier queue of this name, which has been renamed or dropped'
                 WHEN r.state IS NOT NULL THEN r.error
                 WHEN m.msg_id IS NOT NULL THEN 'no result was requested for this message'
@@ -169,7 +169,7 @@ BEGIN
     until := clock_timestamp() + span;
     -- A role that may only read gets no notifications, so it polls.
     IF has_table_privilege('vtq._writable_result', 'UPDATE') THEN
-        EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND m.is_awaited)', queue)
+        EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND vtq._wants_result(m.is_awaited))', queue)
         INTO pending_ids USING msg_ids;
         -- With outdated statistics, one statement for all IDs would scan the queue's results.
         FOR id IN
@@ -288,7 +288,7 @@ END;
 $$;
 
 -- vtq._end_results: records how awaited messages have left the queue, and notifies their waiters.
---   msg_ids  the removed messages or dead letters that have is_awaited
+--   msg_ids  the removed messages or dead letters for which vtq._records_outcome is true
 --   reason   as in vtq._after_removal
 --   writes   vtq._result, vtq._step
 --   index    primary keys
@@ -425,7 +425,7 @@ CREATE OR REPLACE FUNCTION vtq._state_after(reason text)
 RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT CASE reason WHEN 'dead_lettered' THEN 'dead' WHEN 'redriven' THEN 'moved' ELSE reason END $$;
 
--- vtq._is_requested: whether a sender has asked for the result that has this keep.
+-- vtq._is_requested: whether a sender has asked for the result that has this keep. A scheduled run has 0.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._is_requested(keep interval)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE

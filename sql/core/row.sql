@@ -322,6 +322,21 @@ AS $$
         AND (m.ready_at, m.msg_id) > (CASE WHEN after_ready_at <= at THEN after_ready_at ELSE '-infinity' END, coalesce(after_msg_id, 0))
 $$;
 
+-- vtq._wants_result: whether a sender has asked for a message's result.
+CREATE OR REPLACE FUNCTION vtq._wants_result(is_awaited boolean)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT is_awaited IS TRUE $$;
+
+-- vtq._is_tracked_run: whether only its schedule records how a message ends.
+CREATE OR REPLACE FUNCTION vtq._is_tracked_run(is_awaited boolean)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT is_awaited IS FALSE $$;
+
+-- vtq._records_outcome: whether either applies, so that the end of the message must reach vtq._result.
+CREATE OR REPLACE FUNCTION vtq._records_outcome(is_awaited boolean)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT is_awaited IS NOT NULL $$;
+
 -- vtq._is_plain_delivery: whether a message has no keys, is not awaited, and is in its first delivery, whose lease has not expired.
 --   holder   as in vtq._is_leased_to
 -- Acknowledging such a message affects nothing else. That includes members of a batch: see sql/core/members.sql.
@@ -329,5 +344,5 @@ CREATE OR REPLACE FUNCTION vtq._is_plain_delivery(m anyelement, holder integer, 
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
     SELECT m.read_ct = 1 AND m.vt > at AND vtq._is_leased_to(m, holder) AND NOT m.is_suspect AND m.lane IS NULL AND m.unique_key IS NULL
-        AND m.is_awaited IS NULL
+        AND NOT vtq._records_outcome(m.is_awaited)
 $$;

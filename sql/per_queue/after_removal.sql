@@ -36,9 +36,9 @@ BEGIN
         IF r.batch_id IS NOT NULL THEN
             batch_ids := batch_ids || r.batch_id;
         END IF;
-        IF r.is_awaited THEN
+        IF vtq._wants_result(r.is_awaited) THEN
             awaited_ids := awaited_ids || r.msg_id;
-        ELSIF NOT r.is_awaited THEN
+        ELSIF vtq._is_tracked_run(r.is_awaited) THEN
             tracked_ids := tracked_ids || r.msg_id;
         END IF;
         IF r.stage = 'head' THEN

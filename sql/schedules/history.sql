@@ -44,7 +44,7 @@ BEGIN
     IF NOT vtq._may_track_runs(queue) THEN
         RETURN false;
     END IF;
-    EXECUTE format('UPDATE vtq.%I AS m SET is_awaited = false WHERE m.msg_id = $1 AND m.is_awaited IS NULL', queue) USING msg_id;
+    EXECUTE format('UPDATE vtq.%I AS m SET is_awaited = false WHERE m.msg_id = $1 AND NOT vtq._records_outcome(m.is_awaited)', queue) USING msg_id;
     INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at)
     VALUES (queue, msg_id, interval '0', clock_timestamp() + interval '2 years')
     ON CONFLICT DO NOTHING;
