@@ -19,7 +19,6 @@ use crate::args::start::Output;
 use crate::runner::capture::{Capture, EOF_TIMEOUT, Stream};
 use crate::runner::child::{Child, Program};
 use crate::runner::log::{Line, Log};
-use crate::runner::reply::Reply;
 use crate::runner::run_result::{self, ErrorInfo};
 use crate::runner::shutdown::Shutdown;
 
