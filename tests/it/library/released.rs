@@ -6,7 +6,7 @@ use vtq_tests::TestDb;
 
 use super::dumps::{
     Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11,
-    FORMATS, RELEASE_0_2_0, restore,
+    FORMAT_12, FORMATS, RELEASE_0_2_0, restore,
 };
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
@@ -127,6 +127,15 @@ async fn data_of_format_5_is_usable() {
         ["0"],
         "the orphan is cancelled"
     );
+}
+
+#[tokio::test]
+async fn data_of_format_12_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_12).await;
+    let stored = "SELECT d.value::text FROM vtq._declaration AS d, vtq._worker AS w
+        WHERE d.type = 'option' AND vtq._stored_values(w.declared) = w.declared";
+
+    assert_eq!(values(&client, stored).await, [r#"{"max_attempts": 5}"#]);
 }
 
 #[tokio::test]

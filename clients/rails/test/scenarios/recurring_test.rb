@@ -78,6 +78,21 @@ class RecurringTest < Scenario
     TEXT
   end
 
+  def test_doctor_reports_what_an_old_container_has_stored
+    create_queue
+    new = entries_at(a: 2, b: 2)
+    declare(new)
+    start_workers(count: 1)
+    wait_until { column("SELECT 1 FROM vtq._worker WHERE declared ? 'schedule rails/shop/b'").any? }
+    assert_empty differing_later
+
+    declare(entries_at(a: 1, c: 1))
+
+    assert_equal %w[a b c].map { "schedule rails/shop/#{_1}" }, differing_later
+    declare(new)
+    assert_empty differing_later
+  end
+
   def test_a_new_command_waits_for_a_worker_that_has_it
     create_queue(max_attempts: 1)
     entry = %(added: {command: "Note.create!(text: 'ran')", queue: #{queue}, schedule: "@yearly"})
@@ -177,6 +192,16 @@ class RecurringTest < Scenario
       ["", "", "30", "*/20"], %w[0 */7 50-10 5,35], %w[* 3 22-2 */5 24], %w[* * 13 L -1 1,last */10 27-3],
       %w[* * 2 nov-feb */3], %w[* * 0 7 mon-fri fri-mon tue#2 fri#-1 sun#last 1#1,3#3 mon,fri#L], %w[UTC Asia/Kathmandu]
     ].map(&:sample).join(" ").strip
+  end
+
+  def entries_at(hours)
+    hours.map { |key, hour| "#{key}: {class: NoteJob, args: x, queue: #{queue}, schedule: 0 #{hour} 1 1 *}\n" }.join
+  end
+
+  def differing_later
+    column("UPDATE vtq._worker SET started_at = now() - interval '16 min'")
+    column("UPDATE vtq._declaration SET declared_at = now() - interval '16 min'")
+    column("SELECT object FROM vtq._diagnose('{#{queue}}') WHERE code = 'declaration.differs'")
   end
 
   def entries(*keys)

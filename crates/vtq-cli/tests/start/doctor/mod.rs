@@ -2,6 +2,7 @@
 
 mod access;
 mod coverage;
+mod declarations;
 mod queues;
 mod schema;
 mod server;
