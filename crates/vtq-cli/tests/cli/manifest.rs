@@ -28,7 +28,7 @@ async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
         "schedules": [schedule("kept", "mails")]
     });
 
-    assert_eq!(migrate(&cli, &before, 0), "vtq: added the schedule foreign\n", "only its queue is not new");
+    assert_eq!(migrate(&cli, &before, 0), "vtq: added the schedule foreign", "only its queue is not new");
     let report = migrate(&cli, &after, 0);
 
     assert!(report.contains("schedules that it does not declare: `deleted`. "), "{report}");
@@ -52,7 +52,7 @@ async fn schedule_that_is_taken_from_another_application_is_reported() {
     assert_eq!(migrate(&cli, &manifest("reports", "mails"), 0), "");
     assert_eq!(
         migrate(&cli, &manifest("mails", "reports"), 0),
-        "vtq: changed the schedule nightly: queue from \"reports\" to \"mails\"\n",
+        "vtq: changed the schedule nightly: queue from \"reports\" to \"mails\"",
         "both queues are the application's"
     );
     let report = migrate(&cli, &manifest("invoices", "refunds"), 0);

@@ -39,7 +39,8 @@ impl Site {
     }
 
     async fn run_at(&self, url: &str, manifest: &Value) -> Worker {
-        let mut command = self.world.command(&["--spawn", "bash", "-c", PROGRAM, &manifest.to_string()]);
+        let mut command =
+            self.world.command(&["--queues", "q", "--spawn", "bash", "-c", PROGRAM, &manifest.to_string()]);
         let worker = Worker::start(command.env("DATABASE_URL", url));
         self.until(&format!("SELECT declared IS NOT NULL FROM vtq._worker WHERE pid = {}", worker.pid()))
             .await;
