@@ -6,7 +6,7 @@ use std::{fs, io};
 use anyhow::Context;
 use serde_json::{Value, json};
 use vtq::Vtq;
-use vtq::admin::{MigrateOptions, SchemaState};
+use vtq::admin::{DeclaredChange, MigrateOptions, SchemaState};
 
 use crate::args::{Global, MigrateArgs};
 use crate::exit::Exit;
@@ -15,6 +15,8 @@ use crate::manifest::Manifest;
 use crate::output::{Output, clean, print};
 
 const MANIFEST_MIB: u64 = 64;
+/// An application can declare a schedule for each of its tenants.
+const SHOWN_ADDITIONS: usize = 10;
 
 pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> anyhow::Result<Exit> {
     let options = MigrateOptions::new().pgmq(args.pgmq).timeout(args.timeout);
@@ -103,7 +105,7 @@ async fn declare(manifest: &Manifest, vtq: &Vtq, output: Output) -> anyhow::Resu
         Ok(Some(declarations)) => vtq.record_declarations(&declarations).await,
         other => other.map(|_| Vec::new()),
     };
-    changes.iter().flatten().filter(|change| !change.is_queue_new).for_each(|change| remark(&change.says));
+    describe(changes.as_deref().unwrap_or_default()).iter().for_each(remark);
     applied?.iter().for_each(remark);
     if let Err(error) = changes {
         remark(&crate::report::chain(&error.into()));
@@ -111,6 +113,18 @@ async fn declare(manifest: &Manifest, vtq: &Vtq, output: Output) -> anyhow::Resu
     manifest.check_jobs(vtq).await?;
     manifest.undeclared(vtq).await?.iter().for_each(remark);
     Ok(())
+}
+
+/// Returns a sentence for each change, and for the first additions to queues that existed before.
+fn describe(changes: &[DeclaredChange]) -> Vec<String> {
+    let (added, changed): (Vec<_>, Vec<_>) =
+        changes.iter().filter(|change| !change.is_queue_new).partition(|change| change.is_added);
+    let shown = changed.iter().chain(added.iter().take(SHOWN_ADDITIONS));
+    let mut sentences: Vec<_> = shown.map(|change| change.says.clone()).collect();
+    if added.len() > SHOWN_ADDITIONS {
+        sentences.push(format!("added {} more schedules or subscriptions", added.len() - SHOWN_ADDITIONS));
+    }
+    sentences
 }
 
 fn read_manifest(path: &Path) -> anyhow::Result<Manifest> {

@@ -84,3 +84,14 @@ async fn job_options_that_no_send_can_use_fail_the_migration() {
     assert_eq!(migrate(&cli, &manifest(usable), 0), "");
     assert_eq!(cli.sql("SELECT sent_total::text FROM vtq.metrics('mails')").await, "0");
 }
+
+#[tokio::test]
+async fn many_additions_are_summarized() {
+    let cli = Cli::with_queues(&["mails"]).await;
+    let subscriptions: Vec<_> =
+        (0..25).map(|number| json!({"queue": "mails", "pattern": format!("t{number}")})).collect();
+
+    let report = migrate(&cli, &json!({"protocol": 2, "queues": [], "subscriptions": subscriptions}), 0);
+
+    assert!(report.lines().count() == 11 && report.contains("added 15 more"), "{report}");
+}
