@@ -26,7 +26,11 @@ def test_what_was_deleted_from_the_code_is_reported(url, caplog):
     after.job(kind="report")(lambda: None)
 
     before.migrate()
-    assert caplog.text == ""
+    assert caplog.messages == [
+        "vtq: changed the queue default: max_attempts from 5 to 3",
+        "vtq: added the schedule report",
+    ]
+    caplog.clear()
     after.migrate()
 
     assert "--unset max-attempts" in caplog.text and "does not declare: `report`" in caplog.text

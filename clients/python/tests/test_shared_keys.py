@@ -26,6 +26,7 @@ def sender(db):
 def test_a_skipped_job_warns_and_does_not_get_the_other_result(app, jobs, sender, caplog, on_ack):
     welcome, invoice = jobs
     vtq.App(app._database_url, queues={"default": {"on_ack": on_ack}}).migrate()
+    caplog.clear()
     first, _ = welcome.enqueue(sender), welcome.enqueue(sender)
     assert caplog.text == ""
 
