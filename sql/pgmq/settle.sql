@@ -150,7 +150,7 @@ BEGIN
         may_cancel := has_table_privilege(to_regclass(format('vtq.%I', vtq_name)), 'DELETE');
     END IF;
     IF may_cancel THEN
-        EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id IS NOT NULL OR vtq._records_outcome(m.is_awaited))', vtq_name) INTO tracked_ids;
+        EXECUTE format('SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.batch_id IS NOT NULL OR m.is_awaited IS NOT NULL)', vtq_name) INTO tracked_ids;
         IF tracked_ids <> '{}' THEN
             EXECUTE format('SELECT FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id FOR UPDATE', vtq_name) USING tracked_ids;
             tracked_ct := vtq._cancel(vtq_name, tracked_ids, 'purged');
@@ -169,7 +169,7 @@ BEGIN
     EXECUTE format('WITH purged AS (%s) SELECT count(*), array_agg(p.msg_id) FILTER (WHERE $1) FROM purged AS p', CASE
         WHEN is_truncated THEN format('SELECT m.msg_id FROM %s AS m', table_name)
         WHEN may_cancel THEN format(
-            'DELETE FROM vtq.%I AS m WHERE m.batch_id IS NULL AND NOT vtq._records_outcome(m.is_awaited) RETURNING m.msg_id', vtq_name
+            'DELETE FROM vtq.%I AS m WHERE m.batch_id IS NULL AND m.is_awaited IS NULL RETURNING m.msg_id', vtq_name
         )
         ELSE format(
             $sql$DELETE FROM %s AS m WHERE m.headers -> 'vtq_batch_id' IS NULL RETURNING m.msg_id$sql$, table_name
