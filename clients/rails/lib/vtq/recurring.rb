@@ -59,7 +59,8 @@ module Vtq
       def compared
         return if !path&.exist? || skipped?
 
-        text = JSON.generate(Database.with_connection { |connection| preview(connection) })
+        entries = document.entries.select(&:scheduled?)
+        text = JSON.generate(entries.empty? ? [] : reading { |connection| entries.map { schedule_of(_1, connection) } })
         text if text.bytesize <= MAX_COMPARED_BYTES
       rescue StandardError, ScriptError
         # The database may be down, and db:migrate reports an invalid entry.
@@ -75,7 +76,7 @@ module Vtq
 
       def missing_names
         names = document.entries.select(&:scheduled?).map { name_of(_1) }
-        names.empty? ? [] : names - Database.with_connection { Store.new(_1, prefix).queues.keys }
+        names.empty? ? [] : names - reading { Store.new(_1, prefix).queues.keys }
       end
 
       # A container with old code also migrates, and so can undo a deployment.
@@ -103,14 +104,14 @@ module Vtq
         end
       end
 
-      # Describing a job with a priority can create its queue, which a comparison must not do.
-      def preview(connection)
-        schedules = nil
-        connection.transaction(requires_new: true) do
-          schedules = document.entries.select(&:scheduled?).map { schedule_of(_1, connection) }
-          raise ActiveRecord::Rollback
+      # A comparison must not delay a starting worker, nor create the queue of a job with a priority.
+      def reading
+        Database.with_connection do |connection|
+          connection.transaction do
+            connection.execute("SET TRANSACTION READ ONLY; SET LOCAL lock_timeout = '100 ms'")
+            yield connection
+          end
         end
-        schedules
       end
 
       def schedule_of(entry, connection)

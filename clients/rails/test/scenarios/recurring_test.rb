@@ -69,6 +69,17 @@ class RecurringTest < Scenario
     assert_includes run_once.log, "until the next db:migrate: rails/shop/b\n"
   end
 
+  def test_a_starting_worker_does_not_wait_for_the_creation_of_an_entrys_queue
+    create_queue
+    declare(entries("a"))
+    Vtq::Recurring.path.write("b: {class: NoteJob, queue: #{queue}_new, priority: 1, schedule: '@yearly'}")
+
+    ActiveRecord::Base.transaction do
+      column("SELECT vtq.create_queue('#{queue}_new')")
+      assert_includes run_once.log, "until the next db:migrate: rails/shop/b\n"
+    end
+  end
+
   def test_a_change_is_reported_with_both_values_and_no_arguments
     declare("a: {class: NoteJob, args: secret, schedule: 0 0 1 * *}\n#{entries('b', 'c')}")
 
