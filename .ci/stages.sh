@@ -360,7 +360,7 @@ stage_compatibility() {
 }
 
 stage_comparison() {
-    packages base python node
+    packages base python node chaos
     build_program
     local release
     for release in 0.5.0 0.4.0 0.3.0 0.2.0; do
@@ -368,6 +368,8 @@ stage_comparison() {
     done
     step 'ordinary applications on 0.5.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
         VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
+    step 'combinations of conditions on 0.5.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run conditions
     step 'programs with steps on workers of five releases' 15m env VTQ_CLIENTS="$cache/clients" \
         VTQ="$(target_dir)/debug/vtq" PYTHONPATH=tests/drills:tests/compatibility \
         clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.5.0,0.4.0,0.3.0,0.2.0}

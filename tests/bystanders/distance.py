@@ -1,14 +1,13 @@
 """Checks a worker and a migration whose database is 80 ms away. VTQ is the program (default: target/debug/vtq)."""
 
-import asyncio
 import os
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 
 import stage
+from delay import DelayingProxy
 from fleet import sleep, until
 
 ROUND_TRIP = 0.08
@@ -16,37 +15,8 @@ SLOTS = 10
 HANDLER = """while read -r _; do sleep %s; echo '{"outcome": "done"}'; done"""
 
 
-class DelayingProxy:
-    """Delays the server's responses, and counts the requests that follow one."""
-
-    def __init__(self, server: stage.Server) -> None:
-        self.path = server.folder / ".s.PGSQL.5432"
-        self.round_trips = 0
-        self.loop = asyncio.new_event_loop()
-        listener = self.loop.run_until_complete(asyncio.start_server(self.serve, "127.0.0.1", 0))
-        url = f"postgres://postgres@127.0.0.1:{listener.sockets[0].getsockname()[1]}/drill?sslmode=disable"
-        self.environment = os.environ | {"DATABASE_URL": url}
-        threading.Thread(target=self.loop.run_forever, daemon=True).start()
-
-    async def serve(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
-        responses, server = await asyncio.open_unix_connection(self.path)
-        has_response = asyncio.Event()
-        has_response.set()
-
-        async def respond() -> None:
-            with suppress(OSError):
-                while data := await responses.read(1 << 20):
-                    self.loop.call_later(ROUND_TRIP, has_response.set)
-                    self.loop.call_later(ROUND_TRIP, client.write, data)
-
-        responding = asyncio.create_task(respond())
-        with suppress(OSError):
-            while data := await requests.read(1 << 20):
-                self.round_trips += has_response.is_set()
-                has_response.clear()
-                server.write(data)
-        server.close()
-        await responding
+def environment(proxy: DelayingProxy) -> dict[str, str]:
+    return os.environ | {"DATABASE_URL": proxy.url("drill")}
 
 
 def number(query: str) -> int:
@@ -57,7 +27,7 @@ def number(query: str) -> int:
 def draining(proxy: DelayingProxy, queue: str, seconds: float) -> Iterator[None]:
     """Runs a worker, and kills it at the end."""
     command = [stage.VTQ, "--quiet", "start", "--queues", f"{queue}: {SLOTS}", "--pipe", HANDLER % seconds]
-    with subprocess.Popen(command, env=proxy.environment) as worker:
+    with subprocess.Popen(command, env=environment(proxy)) as worker:
         try:
             yield
         finally:
@@ -77,7 +47,7 @@ def largest_read(queue: str) -> int:
 def round_trips_of_migrate(proxy: DelayingProxy) -> int:
     stage.ask("SELECT vtq.create_queue('idle_' || n) FROM generate_series(2, 30) AS n")
     proxy.round_trips = 0
-    subprocess.run([stage.VTQ, "--quiet", "migrate"], env=proxy.environment, check=True)
+    subprocess.run([stage.VTQ, "--quiet", "migrate"], env=environment(proxy), check=True)
     return proxy.round_trips
 
 
@@ -110,7 +80,7 @@ def largest_read_under_a_rate_limit(proxy: DelayingProxy) -> int:
 
 def main() -> int:
     with stage.database() as server:
-        proxy = DelayingProxy(server)
+        proxy = DelayingProxy(server, ROUND_TRIP)
         # The ordinary prefetch can add a few messages to a read. A kill dead-letters the leased jobs with one attempt.
         checks = [
             ("round trips of a migration with 30 queues", round_trips_of_migrate(proxy), 1, 50),
