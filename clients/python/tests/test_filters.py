@@ -1,12 +1,13 @@
 """The filter of `cancel_all` selects a job by the values with which it was enqueued."""
 
+import json
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Annotated, Any
 from uuid import UUID
 
-from pydantic import AfterValidator, BaseModel, Field, PlainSerializer, field_validator
+from pydantic import AfterValidator, BaseModel, Field, PlainSerializer, field_serializer, field_validator
 from pydantic.alias_generators import to_camel
 
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
@@ -28,6 +29,15 @@ class Customer(BaseModel, alias_generator=to_camel, populate_by_name=True):
 
 class Renamed(BaseModel):
     n: int = Field(serialization_alias="number")
+
+
+class Visit(BaseModel):
+    customer_id: int
+    at: datetime = NOON
+
+    @field_serializer("at")
+    def as_seconds(self, at):
+        return int(at.timestamp())
 
 
 @dataclass
@@ -69,6 +79,8 @@ CASES = [
     (Customer | Trip, {"customerId": 1}, ANN, BOB),
     (list[Customer], [{"email": "ANN@x"}], [BOB, ANN], [BOB]),
     (Customer, {"parent": {"customer_id": 1}}, Customer(customer_id=3, parent=ANN), ANN),
+    (Customer | Visit, {"customer_id": 1}, Visit(customer_id=1), BOB),
+    (Visit, {"at": NOON}, Visit(customer_id=1), Visit(customer_id=1, at=LATER)),
     (Renamed, {"n": 1}, Renamed(n=1), Renamed(n=2)),
     (tuple[Renamed], (Renamed(n=1),), (Renamed(n=1),), (Renamed(n=2),)),
 ]
@@ -84,6 +96,17 @@ def test_a_filter_cancels_only_the_matching_job(app, db):
         msg_id, *_ = [job.enqueue(db, value) for value in (matching, *others)]
 
         assert (job.cancel_all(db, {"value": wanted}), job.cancel(db, msg_id)) == (1, False), CASES[number]
+
+
+def test_a_filter_also_matches_what_another_sender_has_not_converted(app, db):
+    @app.job
+    def bill(customer: int): ...
+
+    bill.enqueue(db, 7)
+    job = {"queue": bill.queue, "kind": bill.kind, "payload": {"customer": "7"}}
+    db.execute("SELECT vtq.enqueue(%s::jsonb)", [json.dumps(job)])
+
+    assert bill.cancel_all(db, {"customer": "7"}, keep=True) == 2
 
 
 def test_a_misspelled_field_matches_nothing(app, db):

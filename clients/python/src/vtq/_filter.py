@@ -14,6 +14,7 @@ from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
 
 from . import _json
 from ._codec import encode_by_value
+from ._errors import PayloadError
 from ._shape import has_fields
 
 _ANY = SchemaSerializer(core_schema.any_schema())
@@ -51,6 +52,16 @@ class Position(NamedTuple):
         for one in inner:
             # A member of a union can have a label.
             yield from here._replace(schema=one[0] if isinstance(one, tuple) else one).alternatives()
+
+
+def forms(value: Any, schema: Any) -> list[Filter]:
+    """Returns the value as `enqueue` would store it, and also as given, because other senders convert nothing."""
+    converted = encode(value, [Position(schema)])
+    # A value may have a JSON form only through its annotation.
+    with suppress(PayloadError):
+        if (given := encode(value, [])).text != converted.text:
+            return [converted, given]
+    return [converted]
 
 
 def encode(value: Any, positions: list[Position]) -> Filter:
@@ -104,9 +115,11 @@ def _children(containers: list[Position], key: str) -> list[Position]:
 def _convert(value: Any, position: Position, *, is_strict: bool = False) -> Filter:
     schema = core_schema.definitions_schema(position.schema, list(position.definitions))
     validated = SchemaValidator(schema, position.config).validate_python(value, strict=is_strict, by_name=True)
-    serializer = SchemaSerializer(schema, position.config)
+    # A `field_serializer` works only in a field.
+    parent = core_schema.typed_dict_schema({"value": core_schema.typed_dict_field(schema)}, config=position.config)
+    serializer = SchemaSerializer(parent, position.config)
     converted, original = (
-        serializer.to_python(validated, mode=mode, by_alias=True, round_trip=True, warnings=False)
+        serializer.to_python({"value": validated}, mode=mode, by_alias=True, round_trip=True, warnings=False)["value"]
         for mode in ("json", "python")
     )
     is_tuple = isinstance(value, tuple) and isinstance(original, list)

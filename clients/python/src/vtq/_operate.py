@@ -45,8 +45,9 @@ FROM {_ARGUMENTS}, vtq.find(a.queue, a.filter, 10000) AS f
 """
 
 CANCEL_ALL = """
-SELECT vtq._cancel_by_payload(a.queue, a.filter::jsonb, a.types, CASE WHEN a.keep THEN 0 END)::text
-FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filter text, types jsonb, keep boolean)
+SELECT sum(vtq._cancel_by_payload(a.queue, f.filter::jsonb, f.types, CASE WHEN a.keep THEN act END))::text
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filters jsonb, keep boolean),
+    jsonb_to_recordset(a.filters) AS f (filter text, types jsonb), vtq._new_operation_id() AS act
 """
 
 SIGNAL = """
@@ -145,17 +146,17 @@ class Requests:
             return self._record(conditions, visible_at=_options.timestamp("visible_at", visible_at))
         return self._record(conditions, delay=_options.seconds("delay", delay))
 
-    def cancel_all(self, payload: object, encoded: Filter, keep: bool) -> str:
-        if payload is None or _has_empty_part(_json.loads(encoded.text)):
+    def cancel_all(self, payload: object, forms: list[Filter], keep: bool) -> str:
+        forms = [form for form in forms if not _has_empty_part(_json.loads(form.text))]
+        if payload is None or not forms:
             raise ValueError(
                 f"the filter of cancel_all is {payload!r}, but must not be None or have an empty dict or list, "
                 "which would match any value"
             )
+        headers = json.dumps({KIND_HEADER: self._kind})
         # The text keeps all digits of its numbers.
-        selection = f'{{"headers":{json.dumps({KIND_HEADER: self._kind})},"message":{encoded.text}}}'
-        return json.dumps(
-            {"queue": self._queue, "keep": _check_keep(keep), "filter": selection, "types": encoded.types()}
-        )
+        filters = [{"filter": f'{{"headers":{headers},"message":{one.text}}}', "types": one.types()} for one in forms]
+        return json.dumps({"queue": self._queue, "keep": _check_keep(keep), "filters": filters})
 
     def signal(self, msg_id: int, name: str, value: object) -> str:
         text = encode_by_value(value, f"signal {_options.typed('name', name, str)!r}").text

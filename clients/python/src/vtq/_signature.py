@@ -79,8 +79,8 @@ class Signature:
         args = (kwargs.pop(self._whole.name),) if self._whole and self._whole.name in kwargs else ()
         return self.encode(args, kwargs)
 
-    def encode_filter(self, part: object) -> _filter.Filter:
-        return _filter.encode(part, [_filter.Position(self._payload.schema)])
+    def encode_filter(self, part: object) -> list[_filter.Filter]:
+        return _filter.forms(part, self._payload.schema)
 
     def check_filter(self, part: object) -> None:
         """Rejects a part of a payload that no call of the job could have."""

@@ -39,6 +39,7 @@ SELECT * FROM vtq._length(NULL::text);
 SELECT * FROM vtq._limit_suspects(NULL::integer, NULL::text[], NULL::boolean);
 SELECT * FROM vtq._locked(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._lost_queues();
+SELECT * FROM vtq._new_operation_id();
 SELECT * FROM vtq._older_workers(NULL::text);
 SELECT * FROM vtq._open_shard(NULL::text[], NULL::bytea[], NULL::integer[]);
 SELECT * FROM vtq._postpone_suspects(NULL::text, NULL::bigint[], NULL::integer[], NULL::interval, NULL::integer);
