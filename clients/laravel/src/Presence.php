@@ -39,6 +39,9 @@ final class Presence
     /** @var WeakReference<PDO>|null the session that vtq knows. It is null while record() runs. */
     private ?WeakReference $session = null;
 
+    /** Provides the session until a job opens its new connection. */
+    private ?Connection $spare = null;
+
     /** A process that a job forks must not record its own session. */
     private int $processId = 0;
 
@@ -51,6 +54,7 @@ final class Presence
     {
         $this->queue = $queue;
         $this->lease = $lease;
+        $this->spare = null;
         $needed = $seconds > self::SHORT_LEASE_SECONDS ? $seconds : 0;
         // vtq replaces the worker's row after a long job.
         $isStale = $this->leaseSeconds > 0 && time() - $this->recordedAt >= self::HEARTBEAT_SECONDS;
@@ -75,7 +79,7 @@ final class Presence
         // In a transaction, the record would stay invisible, and lock the job.
         if ($isOwn && $connection->transactionLevel() === 0) {
             // The job reports an unavailable database itself, when it needs it.
-            rescue(fn () => $this->record(new Database($connection)), report: false);
+            rescue(fn () => $this->moveTo($connection), report: false);
         }
     }
 
@@ -103,6 +107,18 @@ final class Presence
                     . "If that worker has died, run: SELECT vtq.fail('$queue', $id, $readCount, 'killed', '0 s');",
                 ['queue' => $queue, 'msg_id' => $id],
             );
+        }
+    }
+
+    private function moveTo(Connection $connection): void
+    {
+        if ($connection->getRawPdo() instanceof PDO) {
+            $this->record(new Database($connection));
+            $this->spare = null;
+        } elseif ($this->spare === null) {
+            // Laravel connects lazily. If this opened the job's connection, the processes that it forks would share it.
+            $this->spare = clone $connection;
+            $this->record(new Database($this->spare));
         }
     }
 

@@ -6,6 +6,7 @@ namespace Vtq\Laravel\Tests;
 
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
+use PDO;
 use PHPUnit\Framework\Attributes\TestWith;
 use Symfony\Component\Process\Process;
 use Vtq\Laravel\Tests\Jobs\ExpiringOverlap;
@@ -55,6 +56,24 @@ final class PresenceTest extends Scenario
         $this->kill();
         ExpiringProbe::dispatch('next');
         $this->assertSame($this->isPooled() ? 1 : 2, Queue::size());
+    }
+
+    /** The processes that a job forks would share an open connection. */
+    public function testAJobIsPresentWhileItsNewConnectionStaysUnopened(): void
+    {
+        ExpiringProbe::dispatch('a');
+        $job = Queue::connection('after_commit')->pop();
+        $observer = DB::connectUsing('observer', ['name' => 'observer'] + DB::getConfig(), force: true);
+        $ended = $observer->table('pg_stat_activity')->where('pid', DB::scalar('SELECT pg_backend_pid()'));
+
+        DB::reconnect();
+
+        $this->assertNotInstanceOf(PDO::class, DB::getRawPdo());
+        $this->waitUntil(fn () => $this->isPooled() || $ended->doesntExist());
+        $isConnected = $observer->scalar("SELECT vtq._is_reader_connected('default', msg_id) FROM vtq.default");
+        $job->delete();
+        DB::purge('observer');
+        $this->assertSame($this->isPooled() ? null : true, $isConnected);
     }
 
     public function testAKilledJobStaysUniqueWhileItHasItsLock(): void
