@@ -8,8 +8,6 @@ class Vtq::CommandJob < ActiveJob::Base # rubocop:disable Style/ClassAndModuleCh
   # A schedule has sent a command that only a newer worker has.
   class UnknownCommand < Vtq::Error; end
 
-  # The application may select vtq only in its own classes.
-  self.queue_adapter = :vtq
   # A job of an unknown class also waits for about an hour.
   retry_on UnknownCommand, wait: 30.seconds, attempts: 120
 
@@ -20,6 +18,11 @@ class Vtq::CommandJob < ActiveJob::Base # rubocop:disable Style/ClassAndModuleCh
     raise missing(key) unless command
 
     eval(command, binding, "#{path} (#{key})") # rubocop:disable Security/Eval
+  end
+
+  # A retry must reach vtq, even if the application selects it only in its own classes.
+  def queue_adapter
+    Vtq::Attempt.of(self) ? ActiveJob::QueueAdapters::VtqAdapter.new : super
   end
 
   private

@@ -5,6 +5,7 @@ module Vtq
   class WorkerCommand
     # Sidekiq writes a weight after the name, as in "critical,2".
     WEIGHT = /\A[1-9]\d?\z/
+    COMPARISON_SECONDS = 10
 
     # @param program [String] the Ruby file that runs a handler process
     # @param arguments [Array<String>] flags of `vtq start`
@@ -27,9 +28,15 @@ module Vtq
     private
 
     def start(arguments, variables)
-      schedules = Recurring.compared
+      missing, schedules = compare_schedules
+      warning(missing) if missing
       PumaWorker.wait_for_turn
       Engine.new(Database.pool.db_config).start(arguments, variables, schedules)
+    end
+
+    # The database may not answer. The engine then waits for it, and says so.
+    def compare_schedules
+      Thread.new { [Recurring.missing_warning, Recurring.compared] }.join(COMPARISON_SECONDS)&.value
     end
 
     # The engine rejects an invalid number.
@@ -40,7 +47,7 @@ module Vtq
     # A class that is not loaded yet gets its warnings when it is enqueued.
     def declarations
       classes = ActiveJob::Base.descendants.select { |job_class| job_class.queue_adapter_name == "vtq" }
-      [*Declarations.warnings(classes), *Recurring.unread_warning, *Recurring.missing_warning]
+      [*Declarations.warnings(classes), *Recurring.unread_warning]
     end
 
     def warning(text)

@@ -80,6 +80,18 @@ class RecurringTest < Scenario
     end
   end
 
+  def test_a_worker_starts_although_the_database_does_not_answer
+    declare(entries("a"))
+    url = ENV.fetch("DATABASE_URL")
+    TCPServer.open("127.0.0.1", 0) do |silent|
+      ENV["DATABASE_URL"] = "postgres://postgres@127.0.0.1:#{silent.addr[1]}/silent"
+      worker = spawn_worker
+      wait_until { worker.log.include?("waiting for the database") }
+    end
+  ensure
+    ENV["DATABASE_URL"] = url
+  end
+
   def test_a_change_is_reported_with_both_values_and_no_arguments
     declare("a: {class: NoteJob, args: secret, schedule: 0 0 1 * *}\n#{entries('b', 'c')}")
 
