@@ -185,7 +185,10 @@ impl<'a> Fetcher<'a> {
     /// Returns how many messages a worker pool may read.
     fn room(&self, capsule: usize) -> usize {
         let (shared, queues) = (self.shared, self.orders[capsule].queues());
-        if !shared.may_read() || shared.capsules[capsule].availability.are_reads_paused() {
+        if shared.gate.is_closing_for(queues)
+            || !shared.may_read()
+            || shared.capsules[capsule].availability.are_reads_paused()
+        {
             return 0;
         }
         let held = shared.deliveries().of(queues);

@@ -210,6 +210,20 @@ mod tests {
     use crate::worker::shared::held::HeldDelivery;
 
     #[tokio::test]
+    async fn reads_pause_before_the_gate_closes_and_only_while_the_suspect_waits() {
+        for closes_gate in [true, false] {
+            let (shared, _reports) = Shared::example();
+            let suspect = shared.hold(HeldDelivery::example(1));
+
+            shared.gate.set_only_suspect(&suspect, closes_gate);
+            assert_eq!([0, 1].map(|queue| shared.gate.is_closing_for(&[queue])), [closes_gate, false]);
+
+            shared.apply(&suspect, Event::Release("waited too long"));
+            assert!(!shared.gate.is_closing_for(&[0]));
+        }
+    }
+
+    #[tokio::test]
     async fn messages_of_a_claim_in_progress_are_released_before_a_suspect_starts() {
         let (shared, mut reports) = Shared::example();
         let suspect = shared.hold(HeldDelivery::example(1));

@@ -24,7 +24,8 @@ pub(crate) struct SuspectGate {
     /// One permit for each suspect that may run in an extra handler process. Such a suspect leaves the gate open.
     pub(crate) seats: Arc<Semaphore>,
     /// The worker's latest message that needs more isolation than a process. It counts until its handler ends or is stuck.
-    only_suspect: Mutex<Option<AttemptRecord>>,
+    /// The flag says whether it closes the gate as soon as it has a slot.
+    only_suspect: Mutex<Option<(AttemptRecord, bool)>>,
     /// Whether too many other workers isolate suspects.
     pub(crate) is_refused: AtomicBool,
     /// Held by a suspect during its attempt, and briefly by other attempts when they start.
@@ -105,7 +106,7 @@ impl<'a> Pass<'a> {
     }
 }
 
-fn is_unfinished(attempt: &AttemptRecord) -> bool {
+fn is_unfinished((attempt, _): &(AttemptRecord, bool)) -> bool {
     let state = attempt.state();
     state.is_prefetched() || state.is_awaited()
 }
@@ -123,10 +124,18 @@ impl SuspectGate {
     }
 
     /// Makes an attempt the worker's only suspect. Returns `false` if the worker has one already.
-    pub(crate) fn set_only_suspect(&self, attempt: &AttemptRecord) -> bool {
+    pub(crate) fn set_only_suspect(&self, attempt: &AttemptRecord, closes_gate: bool) -> bool {
         let mut current = lock(&self.only_suspect);
         current.take_if(|current| !is_unfinished(current));
-        current.get_or_insert_with(|| attempt.clone()).is(attempt)
+        current.get_or_insert_with(|| (attempt.clone(), closes_gate)).0.is(attempt)
+    }
+
+    /// Returns whether a suspect of these queues is about to close the gate. It would release the messages of another
+    /// read, which have then used a rate limit's tokens.
+    pub(crate) fn is_closing_for(&self, queues: &[usize]) -> bool {
+        lock(&self.only_suspect).as_ref().is_some_and(|(attempt, closes_gate)| {
+            *closes_gate && queues.contains(&attempt.queue) && attempt.state().is_prefetched()
+        })
     }
 
     /// Lets the worker take another suspect, because the brief isolation of this one has ended.
