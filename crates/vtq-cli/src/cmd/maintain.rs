@@ -1,11 +1,18 @@
 //! `vtq maintain`: runs retention, partition creation and compaction on request.
 
 use serde_json::{Map, Value};
+use vtq::Queue;
 
 use crate::args::{Global, MaintainArgs};
 use crate::exit::Exit;
 use crate::output::{Output, print_error};
 use crate::support::per_queue::{NO_QUEUES, QueueErrors, queues};
+
+/// The counts in a report. A caller repeats the command while one of them is `FULL`.
+const COUNTS: [&str; 4] = ["partitions_dropped", "attempts_removed", "dead_removed", "results_expired"];
+const FULL: u64 = 10_000;
+/// One call expires 1,000 batches.
+const MAX_CALLS: usize = 10;
 
 pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect_for_slow_statements().await?;
@@ -16,7 +23,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
     let mut has_failed_step = false;
     for queue in &queues {
         let name = queue.name().as_str();
-        let mut done = match queue.maintain().await {
+        let mut done = match maintain(queue).await {
             Ok(done) => done,
             Err(error) => {
                 errors.keep(error)?;
@@ -44,6 +51,29 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
     Ok(failed_exit.unwrap_or(if has_failed_step { Exit::Failed } else { Exit::Done }))
 }
 
+/// Maintains a queue, and continues with the work that no count shows. Returns the combined report.
+async fn maintain(queue: &Queue) -> vtq::Result<Map<String, Value>> {
+    let mut done = queue.maintain().await?;
+    for _ in 1..MAX_CALLS {
+        if COUNTS.iter().any(|key| count(&done, key) >= FULL) || done.remove("has_more").is_none() {
+            break;
+        }
+        for (key, value) in queue.maintain().await? {
+            if COUNTS.contains(&key.as_str()) {
+                let total = count(&done, &key) + value.as_u64().unwrap_or(0);
+                done.insert(key, total.into());
+            } else {
+                done.entry(key).or_insert(value);
+            }
+        }
+    }
+    Ok(done)
+}
+
+fn count(done: &Map<String, Value>, key: &str) -> u64 {
+    done.get(key).and_then(Value::as_u64).unwrap_or(0)
+}
+
 /// Describes the failed steps of a queue on one line.
 fn failure(name: &str, errors: &Map<String, Value>) -> String {
     let steps =
@@ -56,7 +86,7 @@ fn sentence(name: &str, done: &Map<String, Value>) -> String {
     if done.get("ran") != Some(&Value::Bool(true)) {
         return format!("queue `{name}`: another session is maintaining it");
     }
-    let number = |key: &str| done.get(key).and_then(Value::as_u64).unwrap_or(0);
+    let number = |key: &str| count(done, key);
     let compaction = match done.get("compaction").and_then(Value::as_str) {
         Some("done") => "; compacted".to_owned(),
         Some("disabled") | None => String::new(),

@@ -291,6 +291,20 @@ async fn maintenance_prints_either_text_or_json() {
 }
 
 #[tokio::test]
+async fn maintenance_expires_more_batches_than_one_call_does() {
+    let cli = Cli::with_queues(&["q"]).await;
+    cli.sql("SELECT vtq.fan_out('q', '{1}') FROM generate_series(1, 1001)").await;
+    cli.sql("SELECT vtq.ack('q', array_agg(msg_id), array_agg(read_ct)) FROM vtq.read('q', '1 hour', 1001)")
+        .await;
+    cli.run(&["maintain"]).done();
+    cli.sql("UPDATE vtq._batch SET kept_until = '2000-01-01'; UPDATE vtq._batch_count SET counted_at = '2000-01-01'").await;
+
+    cli.run(&["maintain"]).done();
+
+    cli.sql("DO 'BEGIN ASSERT NOT EXISTS (TABLE vtq._batch); END'").await;
+}
+
+#[tokio::test]
 async fn broken_queue_does_not_prevent_maintaining_the_others() {
     let cli = Cli::with_queues(&["broken", "orders"]).await;
     cli.sql("DROP TABLE vtq.broken").await;
