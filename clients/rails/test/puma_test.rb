@@ -39,6 +39,8 @@ class PumaTest < ApplicationTest
     check_restart("USR2")
     check_stop("TERM")
     check_kills
+    # In this mode, Puma 6.6 on Ruby 3.3 sometimes hangs after SIGINT, also without a plugin.
+    check_stop("TERM")
   end
 
   def test_cluster_mode
@@ -49,6 +51,8 @@ class PumaTest < ApplicationTest
     check_restart("USR2")
     check_stop("TERM")
     check_kills
+    check_stop("INT")
+    assert_predicate @puma.value, :success?
   end
 
   private
@@ -93,8 +97,6 @@ class PumaTest < ApplicationTest
     start
     assert_operator finish_job("second", second), :>, 1
     wait_for_line("tick")
-    check_stop("INT")
-    assert_predicate @puma.value, :success?
   end
 
   def start
