@@ -161,7 +161,8 @@ class Parent:
         for pid in list(self._stand_ins):
             if (code := _exit_code(pid)) is None:
                 continue
-            self._queues.watch()
+            if code != 0:
+                self._queues.watch()
             # Both calls fail if the stand-in was killed.
             with self._stand_ins.pop(pid) as stand_in, suppress(KeyError, OSError):
                 self._selector.unregister(stand_in)

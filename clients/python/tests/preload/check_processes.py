@@ -307,6 +307,7 @@ def end():
     while lines._wlock.acquire(False):
         lines._wlock.release()
         time.sleep(0.02)
+    os._exit(1)
 
 @app.job
 def resume():
@@ -318,4 +319,25 @@ def resume():
 
     finish(start(LOG_QUEUE + source, "--once", "--processes=2", "--concurrency=2", "--max-jobs=1"))
 
-    assert rows(db, "SELECT count(*) FROM vtq.default_archive") == [(3,)]
+    assert rows(db, "SELECT count(*) FROM vtq.default_archive") == [(2,)]
+
+
+def test_a_slow_writer_of_a_queue_does_not_stop_the_worker_when_another_process_retires(start, db):
+    source = """
+@app.job
+def write():
+    with lines._wlock:
+        open("locked", "w").close()
+        time.sleep(8)
+
+@app.job
+def end():
+    while not os.path.exists("locked"):
+        time.sleep(0.02)
+"""
+    for kind in ("write", "end"):
+        send(db, kind, max_attempts=1)
+
+    finish(start(LOG_QUEUE + source, "--once", "--processes=2", "--concurrency=2", "--max-jobs=1"))
+
+    assert rows(db, "SELECT count(*) FROM vtq.default_archive") == [(2,)]
