@@ -62,3 +62,14 @@ def test_queues_sends_steps_and_workers_take_text(url, db):
     assert app.run(once=True, grace="5 s") == vtq.Summary()
     testing.run_jobs(db, app, skip_delays=True)
     assert job.result(db, msg_id, timeout="1 min") == 7
+
+
+def test_a_declared_schedule_takes_text(url, db):
+    app = vtq.App(url)
+
+    @app.job(schedule=vtq.Schedule("@yearly", grace="5m", expires_in="1h"))
+    def job(): ...
+
+    app.migrate()
+
+    assert rows(db, "SELECT grace::text, expires_in::text FROM vtq._schedule") == [("00:05:00", "01:00:00")]

@@ -414,8 +414,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             "timezone": schedule.timezone,
             "missed": schedule.missed,
             "missed_cap": schedule.missed_cap,
-            "grace": schedule.grace,
-            "expires_in": schedule.expires_in,
+            **_schedules.durations(schedule),
         }
 
 

@@ -61,9 +61,12 @@ def expression(cron: str | timedelta) -> str:
     return f"@every {cron.total_seconds()}s" if isinstance(cron, timedelta) else cron
 
 
+def durations(schedule: Schedule) -> dict[str, float | None]:
+    """Returns the schedule's durations in seconds."""
+    given = {"grace": schedule.grace, "expires_in": schedule.expires_in}
+    return {name: None if value is None else _options.seconds(name, value) for name, value in given.items()}
+
+
 def to_record(entry: Mapping[str, Any]) -> str:
     """Converts a schedule of the manifest to the parameter of `ADD`."""
-    durations = {
-        name: _options.seconds(name, entry[name]) for name in ("grace", "expires_in") if entry[name] is not None
-    }
-    return to_json({**entry, **durations, "headers": {**entry["headers"], KIND_HEADER: entry["kind"]}})
+    return to_json({**entry, "headers": {**entry["headers"], KIND_HEADER: entry["kind"]}})
