@@ -64,14 +64,18 @@ def start(app: App, options: WorkerOptions) -> None:
         _handle_jobs(app, manifest, connection, None)
 
 
-def _handle_jobs(app: App, manifest: dict[str, Any], connection: socket.socket, forked_pid: int | None) -> None:
+def _handle_jobs(app: App, manifest: dict[str, Any], connection: socket.socket, forked_pid: int | None) -> bool:
+    """Returns whether every handler's thread has finished."""
     # The report comes first, because closing the runner also closes the channel.
     with asyncio.Runner() as runner, reports.fatal_errors():
-        runner.run(_serve(app, Channel(connection), _worker.worker_manifest(app, manifest, pid=forked_pid)))
+        dispatcher = runner.run(
+            _serve(app, Channel(connection), _worker.worker_manifest(app, manifest, pid=forked_pid))
+        )
     _termination.call_handler()
+    return not dispatcher.has_busy_thread()
 
 
-async def _serve(app: App, channel: Channel, manifest: str) -> None:
+async def _serve(app: App, channel: Channel, manifest: str) -> Dispatcher:
     _executor.install()
     # The engine sends no job before the manifest, and counts an exit before it as a failed start.
     async with AsyncExitStack() as stack:
@@ -88,3 +92,4 @@ async def _serve(app: App, channel: Channel, manifest: str) -> None:
             await dispatcher.wait_for_cleanup()
             # A signal must not interrupt the shutdown hooks.
             await stack.aclose()
+    return dispatcher

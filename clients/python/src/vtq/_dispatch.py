@@ -85,6 +85,9 @@ class Dispatcher:
                 while self.tasks or (self._hooks.on_shutdown and self._threads.is_busy()):
                     await asyncio.sleep(0.005)
 
+    def has_busy_thread(self) -> bool:
+        return self._threads.is_busy()
+
     def _open_marker(self, path: str) -> None:
         # This fails if the application has changed its user, for example. Frames work everywhere.
         with suppress(OSError), open(path, "r+b") as file:

@@ -22,7 +22,7 @@ class Queues:
         """Has each queue that has not been seen unlocked since a process ended."""
 
     def watch(self) -> None:
-        """Call it when a process has crashed or was killed."""
+        """Call it when the end of a process may have interrupted a handler."""
         self._empty_since = dict.fromkeys(self._queues, time.monotonic()) | self._empty_since
 
     def next_check(self) -> float | None:

@@ -6,6 +6,7 @@ docs/internals/protocol.md describes the processes.
 import gc
 import json
 import marshal
+import mmap
 import os
 import selectors
 import signal
@@ -60,13 +61,15 @@ def is_parent() -> bool:
 
 
 class Parent:
-    """Each forked process calls `run` with its socket to the engine."""
+    """Each forked process calls `run` with its socket to the engine. The result says whether all handlers have ended."""
 
-    def __init__(self, requests: socket.socket, run: Callable[[socket.socket], None]) -> None:
+    def __init__(self, requests: socket.socket, run: Callable[[socket.socket], bool]) -> None:
         self._requests = requests
         self._run = run
         self._stand_ins: dict[int, socket.socket] = {}
         """The socket to the stand-in of each forked process."""
+        self._clean_exits: dict[int, mmap.mmap] = {}
+        """A shared byte for each forked process, which sets it if its exit interrupts no handler."""
         # Forked processes would share the kernel's state of an epoll selector.
         self._selector = selectors.PollSelector()
         self._woken, self._wake = socket.socketpair()
@@ -127,8 +130,9 @@ class Parent:
             self._state.warn_about_threads()
             _inherited_connections.warn(self._clients, self._pipes, supervisor_files)
         self._state.before_fork()
+        clean_exit = mmap.mmap(-1, 1)
         with EndChild(), channel:
-            if self._fork_for(stand_in) != 0:
+            if self._fork_for(stand_in, clean_exit) != 0:
                 self._state.after_fork_in_parent()
                 return
             # This process keeps `stand_in` open, so that its jobs can finish if the parent dies.
@@ -140,9 +144,10 @@ class Parent:
             _inherited_connections.cut(self._pipes, supervisor_files)
             self._pools.forget()
             with self._state.adopted():
-                self._run(channel)
+                have_handlers_ended = self._run(channel)
+            clean_exit[0] = have_handlers_ended
 
-    def _fork_for(self, stand_in: socket.socket) -> int | None:
+    def _fork_for(self, stand_in: socket.socket, clean_exit: mmap.mmap) -> int | None:
         """Returns the result of `os.fork`, or `None` after a failure, which the engine sees as a failed start."""
         try:
             # Python warns about any thread. With `-W error`, 3.15 raises that warning after it has forked.
@@ -154,6 +159,7 @@ class Parent:
             return None
         if pid != 0:
             self._stand_ins[pid] = stand_in
+            self._clean_exits[pid] = clean_exit
             self._selector.register(stand_in, selectors.EVENT_READ, pid)
         return pid
 
@@ -161,7 +167,8 @@ class Parent:
         for pid in list(self._stand_ins):
             if (code := _exit_code(pid)) is None:
                 continue
-            if code != 0:
+            # A process with a stuck thread also exits with 0.
+            if not self._clean_exits.pop(pid)[0]:
                 self._queues.watch()
             # Both calls fail if the stand-in was killed.
             with self._stand_ins.pop(pid) as stand_in, suppress(KeyError, OSError):

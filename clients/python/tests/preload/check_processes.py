@@ -300,6 +300,18 @@ def test_the_worker_stops_if_a_killed_process_leaves_a_queue_locked(start, db, t
     assert "That queue stays locked" in finish(worker, 2)
 
 
+def test_the_worker_stops_if_a_stuck_handler_leaves_a_queue_locked(start, db):
+    source = """
+@app.job
+def hang():
+    with lines._wlock:
+        time.sleep(600)
+"""
+    send(db, "hang", timeout=1, max_attempts=1)
+
+    assert "That queue stays locked" in finish(start(LOG_QUEUE + source, "--grace=1s"), 2)
+
+
 def test_a_slow_reader_of_a_queue_does_not_stop_the_worker(start, db):
     source = """
 @app.job
