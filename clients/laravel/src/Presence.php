@@ -54,7 +54,7 @@ final class Presence
     {
         $this->queue = $queue;
         $this->lease = $lease;
-        $this->spare = null;
+        $this->closeSpare();
         $needed = $seconds > self::SHORT_LEASE_SECONDS ? $seconds : 0;
         // vtq replaces the worker's row after a long job.
         $isStale = $this->leaseSeconds > 0 && time() - $this->recordedAt >= self::HEARTBEAT_SECONDS;
@@ -76,8 +76,9 @@ final class Presence
 
         $isOwn = $connection->getNameWithReadWriteType() === $own->getNameWithReadWriteType()
             && $connection->getConfig() === $own->getConfig();
-        // In a transaction, the record would stay invisible, and lock the job.
-        if ($isOwn && $connection->transactionLevel() === 0) {
+        $pdo = $connection->getRawPdo();
+        // In a transaction, the record would stay invisible, and lock the job. Laravel does not count a raw BEGIN.
+        if ($isOwn && ! ($pdo instanceof PDO && $pdo->inTransaction())) {
             // The job reports an unavailable database itself, when it needs it.
             rescue(fn () => $this->moveTo($connection), report: false);
         }
@@ -114,12 +115,20 @@ final class Presence
     {
         if ($connection->getRawPdo() instanceof PDO) {
             $this->record(new Database($connection));
-            $this->spare = null;
+            $this->closeSpare();
         } elseif ($this->spare === null) {
             // Laravel connects lazily. If this opened the job's connection, the processes that it forks would share it.
             $this->spare = clone $connection;
             $this->record(new Database($this->spare));
         }
+    }
+
+    /** A connection refers to itself, so only the garbage collector would close it. */
+    private function closeSpare(): void
+    {
+        // disconnect() would also discard the callbacks of the job's transactions.
+        $this->spare?->setPdo(null);
+        $this->spare = null;
     }
 
     private function leaseWithKey(): ?Lease

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel\Tests;
 
+use Illuminate\Database\Events\QueryExecuted;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
 use PDO;
@@ -15,6 +16,7 @@ use Vtq\Laravel\Tests\Jobs\Probe;
 use Vtq\Laravel\Tests\Jobs\UniqueProbe;
 use Vtq\Laravel\Tests\Support\Notes;
 use Vtq\Laravel\Tests\Support\Scenario;
+use WeakReference;
 
 /** Behind a pooler, vtq cannot tell a dead worker from a busy one. */
 final class PresenceTest extends Scenario
@@ -74,6 +76,41 @@ final class PresenceTest extends Scenario
         $job->delete();
         DB::purge('observer');
         $this->assertSame($this->isPooled() ? null : true, $isConnected);
+    }
+
+    public function testJobsThatReconnectLeaveNoConnectionOpen(): void
+    {
+        $sessions = [];
+        DB::listen(function (QueryExecuted $query) use (&$sessions): void {
+            if (str_contains($query->sql, '_record_presence')) {
+                $sessions[] = WeakReference::create($query->connection->getPdo());
+            }
+        });
+        foreach (['a', 'b', 'c'] as $name) {
+            Probe::dispatch($name, timeout: 3600);
+            $job = Queue::connection('after_commit')->pop();
+            DB::reconnect();
+            $job->delete();
+        }
+
+        $open = array_filter($sessions, fn (WeakReference $session) => $session->get() !== null);
+        $this->assertGreaterThanOrEqual(3, count($sessions));
+        $this->assertSame([], array_filter($open, fn (WeakReference $session) => $session->get() !== DB::getPdo()));
+    }
+
+    public function testARawTransactionOnANewConnectionHasOnlyTheStatementsOfItsJob(): void
+    {
+        ExpiringProbe::dispatch('a');
+        $job = Queue::connection('after_commit')->pop();
+        DB::reconnect();
+
+        DB::unprepared('BEGIN');
+        DB::unprepared('SET TRANSACTION ISOLATION LEVEL SERIALIZABLE');
+        $transactionId = DB::scalar('SELECT pg_current_xact_id_if_assigned()');
+        DB::unprepared('COMMIT');
+        $job->delete();
+
+        $this->assertNull($transactionId);
     }
 
     public function testAKilledJobStaysUniqueWhileItHasItsLock(): void
