@@ -36,6 +36,8 @@ module Vtq
 
     # The database may not answer. The engine then waits for it, and says so.
     def compare_schedules
+      # An initializer may have taken the only connection of the pool.
+      ActiveRecord::Base.connection_handler.clear_active_connections!(:all)
       Thread.new { [Recurring.missing_warning, Recurring.compared] }.join(COMPARISON_SECONDS)&.value
     end
 

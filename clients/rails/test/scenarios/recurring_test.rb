@@ -92,6 +92,22 @@ class RecurringTest < Scenario
     ENV["DATABASE_URL"] = url
   end
 
+  def test_a_worker_compares_its_entries_although_an_initializer_has_the_only_connection
+    create_queue
+    Vtq::Recurring.path.write(entries("b"))
+    initializer = Rails.root.join("config/initializers/connection.rb").tap { _1.dirname.mkpath }
+    initializer.write(<<~RUBY)
+      Rails.application.config.after_initialize do
+        ActiveRecord::Base.establish_connection(url: ENV.fetch("DATABASE_URL"), pool: 1)
+        ActiveRecord::Base.lease_connection
+      end
+    RUBY
+
+    assert_includes run_once.log, "until the next db:migrate: rails/shop/b\n"
+  ensure
+    initializer&.delete
+  end
+
   def test_a_change_is_reported_with_both_values_and_no_arguments
     declare("a: {class: NoteJob, args: secret, schedule: 0 0 1 * *}\n#{entries('b', 'c')}")
 
