@@ -11,6 +11,19 @@ def invoice() -> None: ...
 """
 
 
+def test_a_set_among_the_arguments_is_the_same_in_every_process(url, python, tmp_path, monkeypatch):
+    (tmp_path / "regions.py").write_text("""
+import vtq
+app = vtq.App()
+
+@app.job(queue="regions", schedule=vtq.Schedule("0 0 29 2 *", arguments={"regions": set("abcdefgh")}))
+def report(regions: set[str]) -> None: ...
+""")
+    for seed in "12":
+        monkeypatch.setenv("PYTHONHASHSEED", seed)
+        assert "changed" not in finish(python(url, "-m", "vtq", "migrate", "regions", cwd=tmp_path))
+
+
 def test_late_restart_warns_and_doctor_reports_it(url, db, python, tmp_path):
     def start(module, hour, worker_count):
         (tmp_path / f"{module}.py").write_text(JOBS.format(hour=hour))

@@ -122,8 +122,11 @@ def _convert(value: Any, position: Position, *, is_strict: bool = False) -> Filt
         serializer.to_python({"value": validated}, mode=mode, by_alias=True, round_trip=True, warnings=False)["value"]
         for mode in ("json", "python")
     )
-    is_tuple = isinstance(value, tuple) and isinstance(original, list)
-    return Filter(_json.dumps(converted, original, "filter", []), tuple(original) if is_tuple else original)
+    text = _json.dumps(converted, original, "filter", [])
+    # The given type decides whether an array must match exactly.
+    if isinstance(original, list | tuple):
+        original = tuple(original) if isinstance(value, tuple) else list(original)
+    return Filter(text, original)
 
 
 def _types(stored: Any, original: Any, *, is_exact: bool) -> dict[str, Any] | None:

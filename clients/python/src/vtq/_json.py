@@ -110,7 +110,9 @@ def dumps(value: Any, original: Any, path: str, decimals: list[str]) -> str:
             dumps(item, source, f"{path}.{index}", decimals)
             for index, (item, source) in enumerate(zip(value, _children(original, len(value)), strict=True))
         )
-        return f"[{','.join(items)}]"
+        # The order of such a set differs between processes, so each start would change a schedule's payload.
+        is_unordered = isinstance(original, set | frozenset) and not all(isinstance(item, int) for item in value)
+        return f"[{','.join(sorted(items) if is_unordered else items)}]"
     return json.dumps(value)
 
 
