@@ -15,6 +15,9 @@ use crate::output::unquoted;
 /// The valid outcomes of a reply.
 pub(super) const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
 
+/// The documented keys of a reply.
+pub(super) const KEYS: [&str; 7] = ["outcome", "msg_id", "result", "error", "retry_after", "delay", "reason"];
+
 /// The longest delay that the database accepts.
 const MAX_WAIT: Duration = Duration::from_secs(36_500 * 86_400);
 

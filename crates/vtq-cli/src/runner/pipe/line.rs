@@ -11,6 +11,9 @@ use crate::runner::reply::{self, OUTCOMES, Reply};
 /// The keys in which JSON loggers put the level.
 const LEVEL_KEYS: [&str; 8] =
     ["level", "levelname", "level_name", "log.level", "severity", "@level", "Level", "LogLevel"];
+/// The keys that JSON loggers add to every entry, apart from its level and its text.
+const LOGGER_KEYS: [&str; 9] =
+    ["time", "timestamp", "@timestamp", "ts", "asctime", "pid", "hostname", "name", "logger"];
 /// How many bytes of a line that is not JSON are searched for the keys of a reply.
 const HEAD: usize = 1024;
 /// How many opening braces are tried as the start of a trailing reply. Each may need a pass over the line.
@@ -47,6 +50,14 @@ pub(super) fn kind(line: &[u8]) -> Kind {
     object.keys().for_each(|key| key.hash(&mut hasher));
     outcome.get().hash(&mut hasher);
     Kind::LogEntry(hasher.finish())
+}
+
+/// Returns whether a log entry contains nothing but a reply. The entry for one step of a job also names that step.
+pub(super) fn has_only_reply(line: &[u8]) -> bool {
+    let is_known =
+        |key: &str| [&reply::KEYS[..], &LEVEL_KEYS, &LOGGER_KEYS].iter().any(|keys| keys.contains(&key));
+    reply::parse_as::<BTreeMap<String, Box<RawValue>>>(line)
+        .is_ok_and(|object| object.keys().all(|key| is_known(key)))
 }
 
 /// Returns whether a line that is too long to keep begins like a reply.

@@ -10,7 +10,7 @@
 //! | Nothing | The input is closed after 2 s. It is the reply after 30 s, or after 5 s with `msg_id` | 10 s and 30 s |
 //! | The end of the output, while the input is open | The reply, unless it says `done` and the process fails | The same |
 //! | The end of the output, after the input was closed | The reply | As with an open input |
-//! | The end of a drain | The reply | No reply |
+//! | The end of a drain | The reply, unless it has other content, such as a text | No reply |
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use vtq::MessageId;
 
-use super::line::{Keys, Kind};
+use super::line::{self, Keys, Kind};
 use crate::runner::reply::Reply;
 
 /// How long a candidate waits for a reply before the input is closed. Some programs exit then, although they are working.
@@ -126,8 +126,8 @@ impl LogEntries {
             Event::End if candidate.is_done && (is_input_open || has_plain_replies) => {
                 Verdict::ReplyUnlessCrashed
             }
-            // The job of a handler that replies without a logger is probably still running.
-            Event::DrainEnd if has_plain_replies => Verdict::Wait,
+            // The job may still be running, and would be lost.
+            Event::DrainEnd if has_plain_replies || !line::has_only_reply(&candidate.line) => Verdict::Wait,
             Event::End | Event::DrainEnd => Verdict::Reply,
         }
     }
@@ -172,6 +172,7 @@ mod tests {
         let silence = |seconds| Event::Silence { until: now + Duration::from_secs(seconds) };
         let (done, retry) = (r#"{"outcome": "done"}"#, r#"{"outcome": "retry"}"#);
         let with_id = r#"{"outcome": "done", "msg_id": 7}"#;
+        let of_step = r#"{"level": 30, "msg": "download", "outcome": "done"}"#;
         for (line, event, is_input_open, expected) in [
             (done, silence(1), true, [Wait, Wait]),
             (done, silence(2), true, [CloseInput, Wait]),
@@ -182,6 +183,7 @@ mod tests {
             (done, Event::End, false, [Reply, ReplyUnlessCrashed]),
             (retry, Event::End, true, [Reply, Reply]),
             (done, Event::DrainEnd, true, [Reply, Wait]),
+            (of_step, Event::DrainEnd, false, [Wait, Wait]),
         ] {
             let (entries, candidate) = (LogEntries::default(), Candidate::new(0, line.into(), 7, now));
             let without_plain = entries.verdict(&candidate, event, is_input_open);

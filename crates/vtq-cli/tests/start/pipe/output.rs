@@ -254,6 +254,19 @@ async fn end_of_a_drain_accepts_a_reply_that_came_through_a_logger() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn end_of_a_drain_releases_a_first_job_that_has_logged_the_outcome_of_a_step() {
+    let world = with_messages(ONE_ATTEMPT, 1).await;
+    let handler = r#"read -r line; echo '{"level":30,"msg":"download","outcome":"done"}'
+        echo yes > logged; exec sleep 1000"#;
+    let worker = world.start(&["--pipe", handler, "--drain-timeout", "1s"]);
+    world.wait_for_words("logged", 1).await;
+
+    worker.signal(Signal::SIGTERM);
+
+    assert_eq!((worker.ended().await.code, world.count("vtq.q").await), (Some(3), 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn end_of_a_drain_ignores_a_log_entry_of_a_handler_with_plain_replies() {
     let world = with_messages(r#"{"max_in_flight": 1}"#, 2).await;
     let handler = r#"read -r line; echo '{"outcome":"done"}'
