@@ -21,8 +21,9 @@ DECLARE
         SELECT m.msg_id FROM vtq.%I AS m
         WHERE ($1 -> 'headers' IS NULL OR m.headers @> ($1 -> 'headers'))
             AND CASE WHEN $3 IS NOT NULL AND (m.message @> $3) IS NOT TRUE THEN false WHEN $2 IS NULL THEN $3 IS NOT NULL
+                WHEN NOT m.message @? %L THEN false
                 ELSE vtq._payload_matches(m.message, $1 -> 'message', $2) END
-    $sql$, (vtq._setting(queue)).queue);
+    $sql$, (vtq._setting(queue)).queue, vtq._possible_instants(filter -> 'message'));
     operation CONSTANT bigint := CASE act WHEN 0 THEN vtq._new_operation_id() ELSE act END;
     -- The operator excludes most messages far more cheaply than the function. No JSON contains a time in every zone.
     contained CONSTANT jsonb := vtq._without_instants(filter -> 'message', types);
@@ -66,6 +67,23 @@ BEGIN
         WHERE rest IS NOT NULL
     );
 END;
+$$;
+
+-- vtq._possible_instants: a path that finds something in every payload that matches a part.
+-- For one time in the part, such a payload has the same minute, or a time with another offset.
+CREATE OR REPLACE FUNCTION vtq._possible_instants(part jsonb)
+RETURNS jsonpath
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT coalesce(min(format(
+        'strict $.** ? (@ starts with "%s" || @ like_regex "^[0-9-]{10}T" && !(@ like_regex "%s$"))',
+        t.parts[1], replace(t.parts[2], '+', '[+]')
+    )), '$')::jsonpath
+    FROM jsonb_path_query(part, 'strict $.**') AS item,
+        regexp_match(item #>> '{}', '^([0-9-]{10}T[0-9]{2}:[0-9]{2})[0-9:.]*(Z|[+-][0-9:]+)$') AS t (parts)
+    WHERE t.parts IS NOT NULL
 $$;
 
 -- vtq._payload_matches: like payload @> part, but it also compares the types that JSON lacks.

@@ -17,7 +17,6 @@ DECLARE
     versions jsonb[];
     compared jsonb;
     item record;
-    wanted jsonb[];
     found_ct integer := 0;
 BEGIN
     IF NOT (has_table_privilege('vtq._worker', 'SELECT') AND has_table_privilege('vtq._declaration', 'SELECT')) THEN
@@ -40,19 +39,26 @@ BEGIN
     WHERE i.value ->> 'type' <> 'queue' AND i.value ->> 'queue' IN (SELECT unnest(queues));
 
     FOR item IN
-        SELECT e.key AS object, d.type, d.name, coalesce(e.value #>> '{value,queue}', d.queue) AS queue, e.value -> 'value' AS value
-        FROM jsonb_each(vtq._stored_values(compared)) AS e, jsonb_to_record(e.value) AS d (type text, queue text, name text)
+        SELECT e.key AS object, d.type, d.name, coalesce(e.value #>> '{value,queue}', d.queue) AS queue,
+            e.value -> 'value' AS value, coalesce(w.wanted, '{}') AS wanted
+        FROM jsonb_each(vtq._stored_values(compared)) AS e
+        CROSS JOIN jsonb_to_record(e.value) AS d (type text, queue text, name text)
+        LEFT JOIN (
+            SELECT o.key, array_agg(o.value -> 'value' ORDER BY o.value) AS wanted
+            FROM unnest(versions) AS v, jsonb_each(v) AS o
+            GROUP BY o.key
+        ) AS w USING (key)
+        WHERE (e.value -> 'value' = ANY (w.wanted)) IS NOT TRUE
         ORDER BY e.key COLLATE "C"
     LOOP
-        wanted := ARRAY(SELECT v #> ARRAY[item.object, 'value'] FROM unnest(versions) AS v WHERE v ? item.object);
-        CONTINUE WHEN EXISTS (SELECT FROM unnest(wanted) AS w WHERE vtq._is_same_value(item.value, w));
-        CONTINUE WHEN wanted = '{}' AND NOT vtq._is_left_over(item.type, item.queue, item.name, item.value);
+        CONTINUE WHEN EXISTS (SELECT FROM unnest(item.wanted) AS w WHERE vtq._is_same_value(item.value, w));
+        CONTINUE WHEN item.wanted = '{}' AND NOT vtq._is_left_over(item.type, item.queue, item.name, item.value);
         CONTINUE WHEN NOT vtq._is_deployment_over(item.type, item.queue, item.name, item.value = 'null');
         code := 'declaration.differs';
         severity := 'note';
         object := item.object;
         remedy := 'If the code is right, run the application''s migrate command again. Otherwise change the code';
-        IF wanted = '{}' THEN
+        IF item.wanted = '{}' THEN
             says := 'it came from an application''s code, but no running worker declares it';
             remedy := 'If it is obsolete, remove it: ' || CASE item.type
                 WHEN 'option' THEN format('vtq queue set %s --unset %s', item.queue, replace(item.name, '_', '-'))
@@ -66,7 +72,7 @@ BEGIN
             says := 'the running workers declare it, but it is not stored';
         ELSE
             says := 'no running worker declares the stored value. It has '
-                || vtq._value_differences(item.value, wanted[1], '%s %s instead of %s');
+                || vtq._value_differences(item.value, item.wanted[1], '%s %s instead of %s');
         END IF;
         RETURN NEXT;
         found_ct := found_ct + 1;
