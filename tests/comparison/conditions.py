@@ -64,13 +64,15 @@ class Comparison:
     urls: dict[str, Callable[[str], str]]
     directory: Path
 
-    def measure(self, case: Conditions, build: str, number: int) -> Outcome:
+    def measure(self, case: Conditions, builds: list[str], number: int) -> Outcome:
+        """Runs workers of these builds, on the schema of the last one."""
         database = f"trial_{uuid.uuid4().hex}"
-        directory = self.directory / f"{name_of(case)}.{build}.{number}"
-        stage.ask(f"CREATE DATABASE {database} TEMPLATE {build}")
+        directory = self.directory / f"{name_of(case)}.{'+'.join(builds)}.{number}"
+        programs = [self.programs[build] for build in builds]
+        stage.ask(f"CREATE DATABASE {database} TEMPLATE {builds[-1]}")
         try:
             with psycopg.connect(self.urls["owner"](database), autocommit=True) as db:
-                return Workload(case, self.programs[build], db, self.urls[case.access](database), directory).run()
+                return Workload(case, programs, db, self.urls[case.access](database), directory).run()
         finally:
             stage.ask(f"DROP DATABASE {database} WITH (FORCE)")
 
@@ -79,11 +81,14 @@ class Comparison:
         previous: list[Outcome] = []
         current: list[Outcome] = []
         for number in range(1, ROUNDS + 1):
-            previous.append(self.measure(case, "previous", number))
-            current.append(self.measure(case, "current", number))
+            previous.append(self.measure(case, ["previous"], number))
+            current.append(self.measure(case, ["current"], number))
             problems = current[-1].failures or list(regressions(previous, current))
             if current[-1].failures or not problems:
                 break
+        if KILLS[case.fault]:
+            mixed = self.measure(case, ["previous", "current"], 1)
+            problems = [*problems, *(f"with workers of both builds, {failure}" for failure in mixed.failures)]
         cells = [f"{getattr(previous[-1], name)}/{getattr(current[-1], name)}" for name in (*COMPARED, "seconds")]
         remarks = [*problems, *(f"(the release: {failure})" for failure in previous[-1].failures)]
         return line([*case, *cells, number, *remarks]), problems

@@ -1,5 +1,6 @@
 """One run of a --pipe application under a combination of conditions."""
 
+import itertools
 import json
 import shlex
 import time
@@ -42,9 +43,12 @@ class Outcome(NamedTuple):
 
 
 class Workload:
-    def __init__(self, conditions: Conditions, program: Path, db: psycopg.Connection, url: str, directory: Path) -> None:
+    def __init__(
+        self, conditions: Conditions, programs: list[Path], db: psycopg.Connection, url: str, directory: Path
+    ) -> None:
         self.conditions = conditions
-        self.program = program
+        # Each new worker runs the next program.
+        self.programs = itertools.cycle(programs)
         self.db = db
         self.url = url
         self.directory = directory
@@ -99,7 +103,7 @@ class Workload:
     def start_worker(self) -> None:
         number = str(len(self.workers))
         handler = shlex.join(["exec", "bash", str(HANDLER), str(JOBS[self.conditions.jobs][0])])
-        command = [str(self.program), "start", f"--queues=orders: {SLOTS}", "--pipe", handler]
+        command = [str(next(self.programs)), "start", f"--queues=orders: {SLOTS}", "--pipe", handler]
         self.workers.append(Worker(f"worker-{number}", command, self.directory, {"DATABASE_URL": self.url, "APP_WORKER": number}))
 
     def replace_worker(self) -> None:
