@@ -70,7 +70,7 @@ export const cases = [
   distant(10, 0, 30_000),
   distant(20, 0, 30_000),
   distant(20, 20, 2500),
-  distant(80, 100, 500),
+  distant(80, 100, 1000),
   {
     name: '200 slots',
     jobs: 50_000,
