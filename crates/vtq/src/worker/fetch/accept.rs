@@ -75,8 +75,8 @@ pub(super) fn accept(
             shared.apply(&attempt, Event::Release("has too few attempts left to be prefetched"));
             continue;
         }
-        // A suspect with a key may first wait for a cancelled handler, which must not pause the reads.
-        let closes_gate = message.isolation == Isolation::Worker && key.is_none();
+        // A suspect may first wait for a cancelled handler with its key, or for another shard's slot. Reads continue then.
+        let closes_gate = message.isolation == Isolation::Worker && key.is_none() && pool.permits.is_none();
         // Another shard may have returned a suspect at the same time.
         if message.isolation > Isolation::Process && !shared.gate.set_only_suspect(&attempt, closes_gate) {
             shared.apply(&attempt, Event::Release("made way for a suspect"));
