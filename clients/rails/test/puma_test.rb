@@ -5,11 +5,24 @@ require_relative "support/application_test"
 
 # An application whose only command is Puma.
 class PumaTest < ApplicationTest
+  # Puma 6.6 sometimes hangs at a stop, also without a plugin: https://github.com/puma/puma/issues/3677
+  PUMA_FIX = <<~RUBY
+    require "puma/server"
+    Puma::Server.prepend(Module.new do
+      def notify_safely(message)
+        @notify&.syswrite(message)
+      rescue IOError, SystemCallError
+        nil
+      end
+    end)
+  RUBY
+
   def setup
     super
     @environment.update("PORT" => Server.free_port.to_s, "VTQ_HTTP" => "127.0.0.1:#{Server.free_port}")
     @environment["SOLID_QUEUE_IN_PUMA"] = "true"
     File.write("#{@root}/config/puma.rb", <<~RUBY)
+      #{PUMA_FIX}
       port ENV["PORT"], "127.0.0.1"
       plugin :solid_queue if ENV["SOLID_QUEUE_IN_PUMA"]
     RUBY
@@ -39,8 +52,6 @@ class PumaTest < ApplicationTest
     check_restart("USR2")
     check_stop("TERM")
     check_kills
-    # In this mode, Puma 6.6 on Ruby 3.3 sometimes hangs after SIGINT, also without a plugin.
-    check_stop("TERM")
   end
 
   def test_cluster_mode
@@ -51,8 +62,6 @@ class PumaTest < ApplicationTest
     check_restart("USR2")
     check_stop("TERM")
     check_kills
-    check_stop("INT")
-    assert_predicate @puma.value, :success?
   end
 
   private
@@ -97,6 +106,8 @@ class PumaTest < ApplicationTest
     start
     assert_operator finish_job("second", second), :>, 1
     wait_for_line("tick")
+    check_stop("INT")
+    assert_predicate @puma.value, :success?
   end
 
   def start
