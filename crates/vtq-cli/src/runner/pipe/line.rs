@@ -11,9 +11,8 @@ use crate::runner::reply::{self, OUTCOMES, Reply};
 /// The keys in which JSON loggers put the level.
 const LEVEL_KEYS: [&str; 8] =
     ["level", "levelname", "level_name", "log.level", "severity", "@level", "Level", "LogLevel"];
-/// The keys that JSON loggers add to every entry, apart from its level and its text.
-const LOGGER_KEYS: [&str; 9] =
-    ["time", "timestamp", "@timestamp", "ts", "asctime", "pid", "hostname", "name", "logger"];
+/// The keys that JSON loggers add to every entry, apart from its level. A text or a name may describe a step.
+const LOGGER_KEYS: [&str; 7] = ["time", "timestamp", "@timestamp", "ts", "asctime", "pid", "hostname"];
 /// How many bytes of a line that is not JSON are searched for the keys of a reply.
 const HEAD: usize = 1024;
 /// How many opening braces are tried as the start of a trailing reply. Each may need a pass over the line.
