@@ -47,7 +47,9 @@ def server() -> Iterator[str]:
         env = environment(PGPORT=str(free.getsockname()[1]), LC_ALL="C.UTF-8")
     # The server stops when the script's input is closed.
     script = 'echo "postgresql://$PGUSER:$PGPASSWORD@127.0.0.1:$PGPORT/postgres"; cat'
-    command = ["pg_virtualenv", "-t", "-o", "max_connections=200", "sh", "-c", script]
+    # With SCRAM, a debug build spends much of its time on each connection's key.
+    authentication = "--auth-local=peer --auth-host=password"
+    command = ["pg_virtualenv", "-t", "-i", authentication, "-o", "max_connections=200", "sh", "-c", script]
     with subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout
         url = next((line.strip() for line in process.stdout if line.startswith("postgresql://")), None)
