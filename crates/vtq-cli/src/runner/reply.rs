@@ -15,9 +15,6 @@ use crate::output::unquoted;
 /// The valid outcomes of a reply.
 pub(super) const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
 
-/// The documented keys of a reply.
-pub(super) const KEYS: [&str; 7] = ["outcome", "msg_id", "result", "error", "retry_after", "delay", "reason"];
-
 /// The longest delay that the database accepts.
 const MAX_WAIT: Duration = Duration::from_secs(36_500 * 86_400);
 
@@ -169,6 +166,16 @@ impl Reply {
         let is_reply =
             OUTCOMES.contains(&reply.outcome.as_str()) && reply.msg_id.is_none_or(|other| other == id);
         is_reply.then_some(reply)
+    }
+
+    /// Returns the documented keys of a reply with this outcome.
+    pub(super) fn keys(&self) -> &'static [&'static str] {
+        match self.outcome() {
+            "done" => &["outcome", "msg_id", "result"],
+            "retry" => &["outcome", "msg_id", "error", "retry_after"],
+            "defer" => &["outcome", "msg_id", "delay", "reason"],
+            _ => &["outcome", "msg_id", "error"],
+        }
     }
 
     /// Returns the default reply for a command that failed without printing one.

@@ -53,8 +53,9 @@ pub(super) fn kind(line: &[u8]) -> Kind {
 
 /// Returns whether a log entry contains nothing but a reply. The entry for one step of a job also names that step.
 pub(super) fn has_only_reply(line: &[u8]) -> bool {
+    let Ok(reply) = reply::parse_as::<Reply>(line) else { return false };
     let is_known =
-        |key: &str| [&reply::KEYS[..], &LEVEL_KEYS, &LOGGER_KEYS].iter().any(|keys| keys.contains(&key));
+        |key: &str| [reply.keys(), &LEVEL_KEYS, &LOGGER_KEYS].iter().any(|keys| keys.contains(&key));
     reply::parse_as::<BTreeMap<String, Box<RawValue>>>(line)
         .is_ok_and(|object| object.keys().all(|key| is_known(key)))
 }

@@ -173,6 +173,8 @@ mod tests {
         let (done, retry) = (r#"{"outcome": "done"}"#, r#"{"outcome": "retry"}"#);
         let with_id = r#"{"outcome": "done", "msg_id": 7}"#;
         let of_step = r#"{"level": 30, "msg": "download", "outcome": "done"}"#;
+        let with_reason = r#"{"level": 30, "outcome": "done", "reason": "downloaded"}"#;
+        let with_error = r#"{"level": 50, "outcome": "retry", "error": "timeout"}"#;
         for (line, event, is_input_open, expected) in [
             (done, silence(1), true, [Wait, Wait]),
             (done, silence(2), true, [CloseInput, Wait]),
@@ -184,6 +186,8 @@ mod tests {
             (retry, Event::End, true, [Reply, Reply]),
             (done, Event::DrainEnd, true, [Reply, Wait]),
             (of_step, Event::DrainEnd, false, [Wait, Wait]),
+            (with_reason, Event::DrainEnd, false, [Wait, Wait]),
+            (with_error, Event::DrainEnd, false, [Reply, Wait]),
         ] {
             let (entries, candidate) = (LogEntries::default(), Candidate::new(0, line.into(), 7, now));
             let without_plain = entries.verdict(&candidate, event, is_input_open);
