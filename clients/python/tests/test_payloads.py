@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 import pytest
 from conftest import rows
-from pydantic import BaseModel, ConfigDict, Field, SecretStr
+from pydantic import BaseModel, ConfigDict, Field, SecretStr, field_serializer
 
 import vtq
 from vtq import testing
@@ -124,6 +124,23 @@ def test_an_invalid_payload_is_dead_lettered_without_its_values(app, db):
     assert rows(db, "SELECT reason, error_class FROM vtq.dlq_list('default')") == [("undecodable", "PayloadError")]
     [(detail,)] = rows(db, "SELECT error_detail FROM vtq.attempts('default', 1)")
     assert "payload.cents" in detail and "s3cret" not in detail
+
+
+class Sizes(BaseModel):
+    values: set[float]
+
+    @field_serializer("values", when_used="json")
+    def _ascending(self, values):
+        return sorted(values)
+
+
+def test_a_set_keeps_the_order_of_its_serializer(app, db):
+    @app.job
+    def cut(sizes: Sizes): ...
+
+    cut.enqueue(db, Sizes(values={100.0, 9.5, 10.5}))
+
+    assert rows(db, "SELECT message FROM vtq.default") == [({"sizes": {"values": [9.5, 10.5, 100.0]}},)]
 
 
 def misplaced_context(n: int, ctx: vtq.Context): ...

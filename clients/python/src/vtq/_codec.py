@@ -1,5 +1,6 @@
 """Converts between values of one Python type and JSON text."""
 
+import copy
 import functools
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
@@ -52,6 +53,7 @@ class Codec:
         self._root = root
         self._owner = owner
         self._warns_about_keys = True
+        self._sorts_sets = False
 
     @property
     def schema(self) -> Any:
@@ -64,6 +66,12 @@ class Codec:
             return Encoded(text, [])
         text, findings = self._encode(value, self._validate_passed(value, Findings()))
         return Encoded(text, _unset.header(findings.models))
+
+    def encode_stable(self, value: Any) -> Encoded:
+        """Like `encode`, but sorts sets, so that every process gets the same text. That overrides a serializer's order."""
+        codec = copy.copy(self)
+        codec._sorts_sets = True
+        return codec.encode(value)
 
     def encode_without_header(self, value: Any) -> str:
         """Like `encode`, but preserves an unset field by omitting it, if it is `None`."""
@@ -200,7 +208,7 @@ class Codec:
         """Returns the JSON text, and the path of each `Decimal`."""
         decimals: list[str] = []
         try:
-            return _json.dumps(dump.converted, dump.original, self._root, decimals), decimals
+            return _json.dumps(dump.converted, dump.original, self._root, decimals, self._sorts_sets), decimals
         except (ValueError, RecursionError) as error:
             raise self._error(str(error)) from None
 

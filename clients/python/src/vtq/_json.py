@@ -77,7 +77,7 @@ def without_padding(value: Any) -> Any:
     return value
 
 
-def dumps(value: Any, original: Any, path: str, decimals: list[str]) -> str:
+def dumps(value: Any, original: Any, path: str, decimals: list[str], sorts_sets: bool = False) -> str:
     """Writes `value`, which Pydantic has converted from `original` to JSON types.
 
     Pydantic converts a `Decimal` to a string, NaN to null and a secret to asterisks. This function writes the first as
@@ -101,18 +101,19 @@ def dumps(value: Any, original: Any, path: str, decimals: list[str]) -> str:
         if isinstance(original, dict) and len(value) < len(original) and not all(type(key) is str for key in original):
             raise PayloadError(f"{path} has different keys that are equal as strings")
         fields = (
-            f"{_string(key, path)}:{dumps(item, source, f'{path}.{key}', decimals)}"
+            f"{_string(key, path)}:{dumps(item, source, f'{path}.{key}', decimals, sorts_sets)}"
             for (key, item), source in zip(value.items(), _children(original, len(value)), strict=True)
         )
         return f"{{{','.join(fields)}}}"
     if isinstance(value, list):
         items = (
-            dumps(item, source, f"{path}.{index}", decimals)
+            dumps(item, source, f"{path}.{index}", decimals, sorts_sets)
             for index, (item, source) in enumerate(zip(value, _children(original, len(value)), strict=True))
         )
-        # The order of such a set differs between processes, so each start would change a schedule's payload.
-        is_unordered = isinstance(original, set | frozenset) and not all(isinstance(item, int) for item in value)
-        return f"[{','.join(sorted(items) if is_unordered else items)}]"
+        # A set of integers has the same order in every process.
+        if sorts_sets and isinstance(original, set | frozenset) and not all(isinstance(item, int) for item in value):
+            return f"[{','.join(sorted(items))}]"
+        return f"[{','.join(items)}]"
     return json.dumps(value)
 
 

@@ -58,11 +58,20 @@ class Signature:
 
     def encode(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Encoded:
         """Returns the payload for a call, after checking that the handler would get the same arguments."""
+        return self._payload.encode(self._bind(args, kwargs))
+
+    def encode_named(self, arguments: Mapping[str, Any]) -> Encoded:
+        """Returns a schedule's payload, which is equal at every start. It accepts a positional-only parameter by name."""
+        kwargs = dict(arguments)
+        args = (kwargs.pop(self._whole.name),) if self._whole and self._whole.name in kwargs else ()
+        return self._payload.encode_stable(self._bind(args, kwargs))
+
+    def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         payload: Any = dict(zip(self._positional, args, strict=False), **kwargs)
         is_valid = len(payload) == len(args) + len(kwargs) and self._required <= payload.keys() <= self._names
         # `bind` takes longer than encoding a small payload.
         if is_valid and not self._whole and not self._rest:
-            return self._payload.encode(payload)
+            return payload
         try:
             payload = self._signature.bind(*args, **kwargs).arguments
         except TypeError as error:
@@ -71,13 +80,7 @@ class Signature:
             payload = payload.get(self._whole.name, self._whole.default)
         elif self._rest:
             payload.update(payload.pop(self._rest, {}))
-        return self._payload.encode(payload)
-
-    def encode_named(self, arguments: Mapping[str, Any]) -> Encoded:
-        """Like `encode`, but also accepts a positional-only parameter by name."""
-        kwargs = dict(arguments)
-        args = (kwargs.pop(self._whole.name),) if self._whole and self._whole.name in kwargs else ()
-        return self.encode(args, kwargs)
+        return payload
 
     def encode_filter(self, part: object) -> list[_filter.Filter]:
         return _filter.forms(part, self._payload.schema)
