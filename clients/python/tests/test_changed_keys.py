@@ -76,6 +76,16 @@ def test_a_key_that_arrives_is_not_reported(caplog, annotation, value):
     assert warnings(caplog) == []
 
 
+def test_a_key_in_a_schedule_is_reported_once(app, db, caplog):
+    @app.job
+    def report(counts: dict): ...
+
+    for name in ("daily", "weekly"):
+        report.schedule_add(db, vtq.Schedule("0 0 29 2 *", name=name, arguments={"counts": {7: 1}}))
+
+    assert len(warnings(caplog)) == 1
+
+
 def test_a_publisher_leaves_the_keys_to_the_annotations_of_subscribers(db, caplog):
     vtq.publish(db, "topic", {"upload": Upload(), "counts": {7: 1}})
 

@@ -71,7 +71,9 @@ class Codec:
         """Like `encode`, but sorts sets, so that every process gets the same text. That overrides a serializer's order."""
         codec = copy.copy(self)
         codec._sorts_sets = True
-        return codec.encode(value)
+        encoded = codec.encode(value)
+        self._warns_about_keys = codec._warns_about_keys
+        return encoded
 
     def encode_without_header(self, value: Any) -> str:
         """Like `encode`, but preserves an unset field by omitting it, if it is `None`."""
