@@ -3,7 +3,7 @@
 // It runs its own command line again in a short-lived process, which loads the module and describes the app. It then
 // becomes the engine, or else starts the engine as a child. The engine runs that command line for each handler process.
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import cluster from 'node:cluster';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
@@ -16,8 +16,11 @@ import { EngineError } from './errors.js';
 import type { Description } from './handler-process.js';
 import { writeSynchronously } from './output.js';
 import { releasePorts } from './ports.js';
-import { replacer } from './program.js';
+import { filesNamed } from './program.js';
 import { SIGNALS } from './signals.js';
+
+/** Node.js has this function since 22.15. */
+type Execve = (file: string, args: string[], env: NodeJS.ProcessEnv) => never;
 
 /** This signal opens the inspector, so it belongs to the handler processes. */
 const INSPECT = 'SIGUSR1';
@@ -98,4 +101,13 @@ async function describe(commandLine: string[], relay: Relay): Promise<Descriptio
   if (answer !== '') return JSON.parse(answer) as Description;
   if (code === 0) throw new EngineError('the module has exited the process while it was loaded');
   return code ?? 2;
+}
+
+/** Returns a function that replaces this process with a program, if Node.js can do that. */
+function replacer(command: string, env: NodeJS.ProcessEnv): ((args: string[]) => never) | undefined {
+  const { execve } = process as { execve?: Execve };
+  if (!execve) return undefined;
+  // Node.js aborts if `execve` fails, whereas a failed start of a child is explained.
+  const file = filesNamed(command, env.PATH).find((each) => spawnSync(each, ['--version'], { env, stdio: 'ignore' }).status === 0);
+  return file === undefined ? undefined : (args) => execve(file, [file, ...args], env);
 }

@@ -1,9 +1,8 @@
 // Installs the tarballs into a CommonJS project, and uses them with the tools of such projects.
 
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, realpath, rm, symlink, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
@@ -113,19 +112,11 @@ test('a program that does not start is reported with the cause', async () => {
   }
 });
 
-test('the main package has the command vtq, which runs the program and never itself', async () => {
-  const alone = join(directory, 'alone');
-  for (const name of ['package.json', 'package-lock.json']) await cp(join(cwd, name), join(alone, name));
-  await command('npm', ['ci', ...FLAGS, '--omit=optional'], { cwd: alone });
-  const run = (project, ...folders) => {
-    const env = { PATH: [join(project, 'node_modules/.bin'), bin, ...folders].join(delimiter), VTQ_BINARY: 'vtq' };
-    const { status, stderr } = spawnSync('vtq', { env, encoding: 'utf8' });
-    return `${status} ${stderr}`;
-  };
+// npm would prefer a command of the main package. A script there would need an interpreter, and Node.js changes signals.
+test('the command vtq is the program itself', async () => {
+  const packaged = join(cwd, `node_modules/vtq-postgres-${process.platform}-${process.arch}/bin/vtq`);
 
-  assert.equal(run(cwd), '1 the packaged program\n');
-  assert.equal(run(alone, join(cwd, `node_modules/vtq-postgres-${process.platform}-${process.arch}/bin`)), '1 the packaged program\n');
-  assert.match(run(alone), /^2 error: .* install the package/);
+  assert.equal(await realpath(join(cwd, 'node_modules/.bin/vtq')), await realpath(packaged));
 });
 
 test('on a platform without a package, the error names WSL', async () => {
