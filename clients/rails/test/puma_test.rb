@@ -6,11 +6,12 @@ require_relative "support/application_test"
 # An application whose only command is Puma.
 class PumaTest < ApplicationTest
   # Puma 6.6 sometimes hangs at a stop, also without a plugin: https://github.com/puma/puma/issues/3677
+  # It closes a pipe while the signal handler writes to it. A nonblocking write lets no other thread run.
   PUMA_FIX = <<~RUBY
     require "puma/server"
     Puma::Server.prepend(Module.new do
       def notify_safely(message)
-        @notify&.syswrite(message)
+        @notify&.write_nonblock(message)
       rescue IOError, SystemCallError
         nil
       end
