@@ -25,7 +25,8 @@ class Server
   end
 
   def start
-    run("pg_ctl", "start", "-D", "data", "-l", "server.log", "-o", "-p #{@port} -k #{@directory} -c fsync=off")
+    fsync = ENV["WITH_FSYNC"] ? "on" : "off"
+    run("pg_ctl", "start", "-D", "data", "-l", "server.log", "-o", "-p #{@port} -k #{@directory} -c fsync=#{fsync}")
   end
 
   def stop
