@@ -12,6 +12,8 @@ mod bounds;
 #[cfg(feature = "all-tests")]
 mod breaker;
 #[cfg(feature = "all-tests")]
+mod cancel_by_payload;
+#[cfg(feature = "all-tests")]
 mod dead_letter;
 #[cfg(feature = "all-tests")]
 mod dead_letter_counts;
