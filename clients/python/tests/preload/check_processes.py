@@ -316,7 +316,8 @@ def test_a_slow_reader_of_a_queue_does_not_stop_the_worker(start, db):
     source = """
 @app.job
 def end():
-    while lines._wlock.acquire(False):
+    # The worker repeats this job after its crash, possibly when the writer has finished.
+    while not os.path.exists("receive") and lines._wlock.acquire(False):
         lines._wlock.release()
         time.sleep(0.02)
     os._exit(1)
