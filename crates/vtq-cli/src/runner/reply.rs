@@ -168,16 +168,6 @@ impl Reply {
         is_reply.then_some(reply)
     }
 
-    /// Returns the documented keys of a reply with this outcome.
-    pub(super) fn keys(&self) -> &'static [&'static str] {
-        match self.outcome() {
-            "done" => &["outcome", "msg_id", "result"],
-            "retry" => &["outcome", "msg_id", "error", "retry_after"],
-            "defer" => &["outcome", "msg_id", "delay", "reason"],
-            _ => &["outcome", "msg_id", "error"],
-        }
-    }
-
     /// Returns the default reply for a command that failed without printing one.
     pub(super) fn to_retry() -> Self {
         Self { outcome: "retry".to_owned(), ..Self::default() }

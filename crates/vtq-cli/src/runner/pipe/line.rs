@@ -51,11 +51,10 @@ pub(super) fn kind(line: &[u8]) -> Kind {
     Kind::LogEntry(hasher.finish())
 }
 
-/// Returns whether a log entry contains nothing but a reply. The entry for one step of a job also names that step.
-pub(super) fn has_only_reply(line: &[u8]) -> bool {
-    let Ok(reply) = reply::parse_as::<Reply>(line) else { return false };
-    let is_known =
-        |key: &str| [reply.keys(), &LEVEL_KEYS, &LOGGER_KEYS].iter().any(|keys| keys.contains(&key));
+/// Returns whether a log entry contains nothing but an outcome. Any other content, even an error, may describe a step of the job.
+pub(super) fn has_only_outcome(line: &[u8]) -> bool {
+    let known: [&[&str]; 3] = [&["outcome", "msg_id"], &LEVEL_KEYS, &LOGGER_KEYS];
+    let is_known = |key: &str| known.iter().any(|keys| keys.contains(&key));
     reply::parse_as::<BTreeMap<String, Box<RawValue>>>(line)
         .is_ok_and(|object| object.keys().all(|key| is_known(key)))
 }

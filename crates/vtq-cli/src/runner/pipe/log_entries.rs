@@ -10,7 +10,7 @@
 //! | Nothing | The input is closed after 2 s. It is the reply after 30 s, or after 5 s with `msg_id` | 10 s and 30 s |
 //! | The end of the output, while the input is open | The reply, unless it says `done` and the process fails | The same |
 //! | The end of the output, after the input was closed | The reply | As with an open input |
-//! | The end of a drain | The reply, unless it has other content, such as a text | No reply |
+//! | The end of a drain | The reply, unless it has other content, such as a text or an error | No reply |
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -127,7 +127,7 @@ impl LogEntries {
                 Verdict::ReplyUnlessCrashed
             }
             // The job may still be running, and would be lost.
-            Event::DrainEnd if has_plain_replies || !line::has_only_reply(&candidate.line) => Verdict::Wait,
+            Event::DrainEnd if has_plain_replies || !line::has_only_outcome(&candidate.line) => Verdict::Wait,
             Event::End | Event::DrainEnd => Verdict::Reply,
         }
     }
@@ -175,6 +175,7 @@ mod tests {
         let of_step = r#"{"level": 30, "msg": "download", "outcome": "done"}"#;
         let with_reason = r#"{"level": 30, "outcome": "done", "reason": "downloaded"}"#;
         let with_error = r#"{"level": 50, "outcome": "retry", "error": "timeout"}"#;
+        let with_result = r#"{"level": 30, "outcome": "done", "result": "downloaded"}"#;
         for (line, event, is_input_open, expected) in [
             (done, silence(1), true, [Wait, Wait]),
             (done, silence(2), true, [CloseInput, Wait]),
@@ -187,7 +188,10 @@ mod tests {
             (done, Event::DrainEnd, true, [Reply, Wait]),
             (of_step, Event::DrainEnd, false, [Wait, Wait]),
             (with_reason, Event::DrainEnd, false, [Wait, Wait]),
-            (with_error, Event::DrainEnd, false, [Reply, Wait]),
+            (with_error, Event::DrainEnd, false, [Wait, Wait]),
+            (with_result, Event::DrainEnd, false, [Wait, Wait]),
+            (with_id, Event::DrainEnd, false, [Reply, Wait]),
+            (retry, Event::DrainEnd, false, [Reply, Wait]),
         ] {
             let (entries, candidate) = (LogEntries::default(), Candidate::new(0, line.into(), 7, now));
             let without_plain = entries.verdict(&candidate, event, is_input_open);
