@@ -201,7 +201,7 @@ catalog! {
         QUEUES_CHANGED: "queues_changed", Info, [added, removed],
             { "queues that match the patterns" [": {changes}" or " have changed"] };
         STATEMENT_FAILED: "statement_failed", Warn, [queue, error],
-            "an optional statement has failed, and the worker continues without it";
+            { "an optional statement" [" for queue {queue}"] " has failed, and the worker continues without it" [": {error}"] };
         SEARCH_FAILED: "search_failed", Warn, [error], "cannot list the queues that match the patterns";
         OPTIONS_CONFLICT: "options_conflict", Warn, [queue, option],
             "two job types of a queue have set different values for an option";

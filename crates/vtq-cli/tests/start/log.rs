@@ -212,15 +212,14 @@ async fn permanent_error_of_a_statement_that_supports_reads_is_logged_once() {
         SELECT vtq.send('q', '1', group_key => 'a') FROM generate_series(1, 3)";
     world.client.batch_execute(damage).await.unwrap();
 
-    let ended = world.once(&["--exec", "true"]).await;
+    let ended = world.once(&["--exec", "true", "--log", "json"]).await;
 
     assert_eq!(world.count("vtq.q_archive").await, 3, "{}", ended.stderr);
+    let lines: Vec<Value> =
+        ended.stderr.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
     for function in ["_probe_locks", "_describe_deliveries"] {
-        assert_eq!(
-            ended.stderr.lines().filter(|line| line.contains(function)).count(),
-            1,
-            "{}",
-            ended.stderr
-        );
+        let reports = lines.iter().filter(|line| line.to_string().contains(function));
+        let events: Vec<_> = reports.map(|line| &line["event"]).collect();
+        assert_eq!(events, ["statement_failed"], "{}", ended.stderr);
     }
 }

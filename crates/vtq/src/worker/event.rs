@@ -179,6 +179,14 @@ pub enum WorkerEvent {
         /// The database error.
         error: String,
     },
+    /// A statement that reads can do without has failed permanently. Emitted once per queue and error.
+    #[non_exhaustive]
+    StatementFailed {
+        /// The queue.
+        queue: QueueName,
+        /// The database error.
+        error: String,
+    },
     /// The worker can process a queue again.
     QueueBack {
         /// The queue.

@@ -41,11 +41,6 @@ pub(super) fn search_failed(error: &Error) {
     log_event!(module_path!(), SEARCH_FAILED, error = clean(&chain(error)));
 }
 
-/// Logs the permanent error of a statement that reads can do without.
-pub(super) fn statement_failed(queue: &QueueName, error: &str) {
-    log_event!(module_path!(), STATEMENT_FAILED, queue = display(queue), error = clean(error));
-}
-
 /// Logs that a hook for a dead letter did not run or did not finish.
 pub(super) fn hook_failed(queue: &QueueName, id: MessageId, why: &str) {
     // `vtq start` hides `TARGET`, because it logs the events itself. This is not an event.
@@ -263,6 +258,9 @@ pub(super) fn write(event: &WorkerEvent) {
 
         E::QueueTrouble { queue, error } => {
             log_event!(TARGET, QUEUE_TROUBLE, queue = display(queue), error = clean(error));
+        }
+        E::StatementFailed { queue, error } => {
+            log_event!(TARGET, STATEMENT_FAILED, queue = display(queue), error = clean(error));
         }
         E::QueuesChanged { added, removed } => {
             log_event!(

@@ -134,6 +134,7 @@ fn name_shard(event: &mut WorkerEvent, position: usize) {
         }
         E::ListenerDeaf { reason: error }
         | E::QueueTrouble { error, .. }
+        | E::StatementFailed { error, .. }
         | E::MaintenanceRefused { error, .. }
         | E::SchedulesRefused { error }
         | E::BatchTrouble { error, .. }

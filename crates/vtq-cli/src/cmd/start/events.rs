@@ -192,6 +192,9 @@ fn problem(event: &WorkerEvent, cause: Option<&Error>) -> Option<Line> {
             .queue(queue)
             .with("error", error.as_str())
             .phrase("hint", permission_hint(cause, &grant(queue.as_str()))),
+        WorkerEvent::StatementFailed { queue, error, .. } => {
+            Line::of(events::STATEMENT_FAILED).queue(queue).with("error", error.as_str())
+        }
         WorkerEvent::Unburied { queue, id, error } => {
             Line::of(events::UNBURIED).queue(queue).with("msg_id", *id).with("error", error.as_str())
         }

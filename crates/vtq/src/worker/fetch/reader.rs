@@ -15,13 +15,13 @@ use crate::sql::{self, call};
 use crate::worker::attempt::Location;
 use crate::worker::backoff::QueueBackoff;
 use crate::worker::connection::Session;
+use crate::worker::event::WorkerEvent;
 use crate::worker::fetch::accept::accept;
 use crate::worker::fetch::lookahead::{Leases, Lookahead};
 use crate::worker::fetch::planner::{Read, ReadReport, Remainder};
 use crate::worker::fetch::position::{Cursor, Lookback, ReadFrom};
 use crate::worker::fetch::probe::{Allowance, Prober};
 use crate::worker::fetch::sweep::Sweeper;
-use crate::worker::log;
 use crate::worker::mutex::lock;
 use crate::worker::shared::breaker::Permit;
 use crate::worker::shared::moment::Moment;
@@ -218,7 +218,9 @@ impl<'a> Reader<'a> {
     fn log_once(&mut self, error: &Error) {
         let text = chain(error);
         if !error.is_retryable() && self.logged_errors.insert(text.clone()) {
-            log::statement_failed(&self.served.name, &text);
+            self.shared
+                .events
+                .emit(WorkerEvent::StatementFailed { queue: self.served.name.clone(), error: text });
         }
     }
 
