@@ -662,6 +662,7 @@ q.circuit_breaker AS has_breaker, EXISTS (SELECT FROM vtq._open_breaker(b.queue)
 coalesce(((SELECT vtq._older_workers($1)) ->> b.queue)::integer, 0) AS older_ct \
 FROM vtq._worker_heartbeat($1, $2, $3, $4, $5, $6, $7, $8) AS b JOIN vtq._queue AS q ON q.queue = b.queue";
 pub(crate) const CLAIM_WITH_OUTLOOK: &str = (files!("statements/claim_with_outlook"))[0].text;
+pub(crate) const CLAIM_FOR_DISTANCE: &str = (files!("statements/claim_for_distance"))[0].text;
 pub(crate) const RECORD_DECLARATIONS: &str = "SELECT vtq._record_worker_declarations($1, $2)";
 pub(crate) const WORKER_STOPS: &str = "SELECT vtq._worker_stops($1)";
 /// Notifies the listener's private channel. A connection that receives this notification also receives queue
@@ -670,6 +671,12 @@ pub(crate) const NOTIFY: &str = "SELECT pg_notify($1, '')";
 
 /// The channel that is notified when a schedule is added or resumed. No queue's channel has this name.
 pub(crate) const SCHEDULES: &str = "vtq__schedule";
+
+/// Returns the text of a file of `sql/statements/` without its comment lines.
+pub(crate) fn without_comments(text: &str) -> String {
+    let code: Vec<_> = text.lines().filter(|line| !line.starts_with("--")).collect();
+    code.join("\n").trim().to_owned()
+}
 
 /// The statement that listens on channels. Queue names cannot contain quotes.
 pub(crate) fn listen(channels: &[String]) -> String {

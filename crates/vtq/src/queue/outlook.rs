@@ -27,8 +27,7 @@ pub(crate) struct Upcoming {
 /// Its additional parameter is the worker's ID.
 pub(super) fn claim(queue: &QueueName) -> String {
     static TEMPLATE: LazyLock<String> = LazyLock::new(|| {
-        let code: Vec<_> = sql::CLAIM_WITH_OUTLOOK.lines().filter(|line| !line.starts_with("--")).collect();
-        code.join("\n").trim().replace("MAX_MESSAGES", &MAX_MESSAGES.to_string())
+        sql::without_comments(sql::CLAIM_WITH_OUTLOOK).replace("MAX_MESSAGES", &MAX_MESSAGES.to_string())
     });
     // Queue names are lower case, so none contains a placeholder.
     TEMPLATE.replace("QUEUE", queue.as_str()).replace("CLAIM", &sql::per_queue::claim(queue, "read"))
@@ -73,6 +72,7 @@ mod tests {
                 form: ClaimForm::WithOutlook,
                 deadline: None,
                 suspects: SuspectTerms { max_isolation: Isolation::Worker, has_extra_processes: false },
+                free_slots: None,
             };
             let options = ReadOptions::new().qty(10).visibility_timeout(std::time::Duration::from_secs(600));
             let found = claim(&client, &"q".parse().unwrap(), &options, terms).await.unwrap();

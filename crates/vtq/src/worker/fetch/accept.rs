@@ -12,6 +12,7 @@ use crate::worker::shared::held::HeldDelivery;
 use crate::worker::shared::moment::Moment;
 use crate::worker::shared::slots::Delivery;
 use crate::worker::shared::state::Shared;
+use crate::worker::shared::wake::News;
 
 /// How long a prefetched message may wait for a slot before it returns to its queue.
 const PREFETCH_WAIT: Duration = Duration::from_secs(2);
@@ -29,7 +30,12 @@ pub(super) fn accept(
     let pool = &shared.capsules[shared.queues[queue].source.capsule];
     let (leased_for, read_at) = (shared.visibility_timeout(queue), Instant::now());
     let mut accepted = Vec::with_capacity(claimed.len());
-    for Claimed { mut message, has_lane, key, due_since, earlier_run } in claimed {
+    for Claimed { mut message, has_lane, key, due_since, earlier_run, is_released } in claimed {
+        pool.note_attempts(&message);
+        if is_released {
+            shared.wake_for(queue, News::BeforePosition);
+            continue;
+        }
         message.parse_kind();
         let (lease, is_last_attempt) = (message.lease, message.is_last_attempt());
         let (location, grace) = (pool.location, shared.settings.grace);
@@ -69,10 +75,6 @@ pub(super) fn accept(
         if message.isolation > max_isolation {
             // The queue has the read function of an earlier release, which would return a released suspect immediately.
             shared.apply(&attempt, Event::Postpone(POSTPONEMENT));
-            continue;
-        }
-        if !pool.keeps(&message, accepted.len()) {
-            shared.apply(&attempt, Event::Release("has too few attempts left to be prefetched"));
             continue;
         }
         // A suspect may first wait for a cancelled handler with its key, or for another shard's slot. Reads continue then.

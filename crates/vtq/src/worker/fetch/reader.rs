@@ -41,6 +41,8 @@ struct Request {
     qty: usize,
     kind: ReadKind,
     suspects: SuspectTerms,
+    /// The pool's free slots, if it prefetches for a distant database.
+    free_slots: Option<usize>,
 }
 
 /// How a claim's positions were chosen.
@@ -291,6 +293,7 @@ impl<'a> Reader<'a> {
             max_isolation: self.shared.gate.max_isolation(),
             has_extra_processes: pool.location == Location::Supervised,
         };
+        let free_slots = pool.free_slots_at_distance();
         let allowance = self.prober.allowance(client, room, suspects);
         Ok(match session.bounded("check the circuit breaker", allowance).await? {
             Allowance::Unlimited => {
@@ -299,12 +302,12 @@ impl<'a> Reader<'a> {
                 }
                 let from = self.lookback.next(Instant::now());
                 let positions = self.cursor.positions(from);
-                Some(Request { positions, qty: room, kind: ReadKind::Planned(from), suspects })
+                Some(Request { positions, qty: room, kind: ReadKind::Planned(from), suspects, free_slots })
             }
             Allowance::Limited { permit, positions, qty } => {
                 // The breaker's reads skip messages, so the first ordinary read must begin at the start.
                 self.rewind();
-                Some(Request { positions, qty, kind: ReadKind::Permitted(permit), suspects })
+                Some(Request { positions, qty, kind: ReadKind::Permitted(permit), suspects, free_slots })
             }
             Allowance::Nothing => {
                 self.backoff.end(self.shared, self.queue);
@@ -322,10 +325,10 @@ impl<'a> Reader<'a> {
             && read.is_in_series
             && !is_limited
             && self.lacked_quick_claim.is_none_or(|at| at.elapsed() >= WITHOUT_QUICK_CLAIM);
-        let is_planned = matches!(request.kind, ReadKind::Planned(_));
+        let allows_outlook = matches!(request.kind, ReadKind::Planned(_)) && request.free_slots.is_none();
         if is_quick {
             ClaimForm::Quick
-        } else if read.may_replace_check && is_planned && self.lookahead.is_useful(Instant::now()) {
+        } else if read.may_replace_check && allows_outlook && self.lookahead.is_useful(Instant::now()) {
             ClaimForm::WithOutlook
         } else {
             ClaimForm::Plain
@@ -356,6 +359,7 @@ impl<'a> Reader<'a> {
             form,
             deadline,
             suspects: request.suspects,
+            free_slots: request.free_slots,
         };
         let claim = read::claim(client, &self.served.name, &options, terms);
         match session.bounded("read", claim).await {

@@ -162,21 +162,23 @@ impl Slots {
         }
     }
 
-    /// Returns whether the pool keeps a message that was just read, behind `ahead_ct` others of that read. It keeps none
-    /// for distance that a crash would dead-letter, or make run alone.
-    pub(crate) fn keeps(&self, message: &Message, ahead_ct: usize) -> bool {
+    /// Returns the number of free slots, if the next read prefetches because of the distance to the database.
+    pub(crate) fn free_slots_at_distance(&self) -> Option<usize> {
+        let state = lock(&self.state);
+        let free_ct = self.concurrency.saturating_sub(state.running + state.waiting.len());
+        state.prefetches_for_distance.then_some(free_ct)
+    }
+
+    /// Suspends the prefetch for distance after reading a message that a crash would dead-letter, or make run alone.
+    pub(crate) fn note_attempts(&self, message: &Message) {
         if message.charged_deliveries() < message.max_attempts - 1 {
-            return true;
+            return;
         }
         let mut state = lock(&self.state);
         state.recent.suspend(Instant::now());
-        if !state.prefetches_for_distance {
-            return true;
+        if state.prefetches_for_distance {
+            state.overshot_at = Some(Instant::now());
         }
-        state.overshot_at = Some(Instant::now());
-        let place = state.running + state.waiting.len() + ahead_ct;
-        // A release would end a suspect's turn.
-        message.is_suspect || place < self.concurrency
     }
 
     /// Sets how much work to prefetch because of the distance to the database.
@@ -368,8 +370,9 @@ mod tests {
             let message = Message { max_attempts, ..Message::example(1, chrono::Utc::now(), 0) };
             lock(&slots.state).recent.note_end(Instant::now(), Instant::now());
             assert_eq!(slots.room(0, 1, None), 5);
+            assert_eq!(slots.free_slots_at_distance(), Some(4));
 
-            assert_eq!((0..5).filter(|ahead_ct| slots.keeps(&message, *ahead_ct)).count(), room);
+            slots.note_attempts(&message);
 
             assert_eq!([slots.room(0, 1, None), slots.room(0, 0, None)], [room, 4]);
         }
