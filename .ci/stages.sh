@@ -370,6 +370,8 @@ stage_comparison() {
         VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
     step 'combinations of conditions on 0.5.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
         VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run conditions
+    step 'fixed regressions on 0.5.0 and on the work tree' 10m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run regressions
     step 'programs with steps on workers of five releases' 15m env VTQ_CLIENTS="$cache/clients" \
         VTQ="$(target_dir)/debug/vtq" PYTHONPATH=tests/drills:tests/compatibility \
         clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.5.0,0.4.0,0.3.0,0.2.0}
