@@ -39,6 +39,9 @@ final class Presence
     /** @var WeakReference<PDO>|null the session that vtq knows. It is null while record() runs. */
     private ?WeakReference $session = null;
 
+    /** Whether vtq has recorded the latest session. It records none behind a pooler. */
+    private bool $isDirect = false;
+
     /** Provides the session until a job opens its new connection. */
     private ?Connection $spare = null;
 
@@ -116,8 +119,9 @@ final class Presence
         if ($connection->getRawPdo() instanceof PDO) {
             $this->record(new Database($connection));
             $this->closeSpare();
-        } elseif ($this->spare === null) {
+        } elseif ($this->spare === null && $this->isDirect) {
             // Laravel connects lazily. If this opened the job's connection, the processes that it forks would share it.
+            // Behind a pooler, the spare would prove nothing, and could take the last session of a pool from the job.
             $this->spare = clone $connection;
             $this->record(new Database($this->spare));
         }
@@ -142,17 +146,19 @@ final class Presence
     {
         $session = WeakReference::create($database->connection->getPdo());
         $lease = $this->leaseWithKey();
+        $reportedPid = self::reportedPid($database->connection);
         $this->session = null;
         try {
-            $database->valueOrNull(
-                'SELECT vtq._record_presence(?, ?, ?, ?, ?, ?)',
+            $backendPid = $database->valueOrNull(
+                'SELECT pg_backend_pid() FROM vtq._record_presence(?, ?, ?, ?, ?, ?)',
                 Database::workerName(),
-                self::reportedPid($database->connection),
+                $reportedPid,
                 "$this->leaseSeconds s",
                 $this->queue,
                 $lease?->id,
                 $lease?->readCount,
             );
+            $this->isDirect = $backendPid !== null && (int) $backendPid === $reportedPid;
             $this->recordedAt = time();
         } finally {
             $this->session = $session;

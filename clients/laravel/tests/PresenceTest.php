@@ -78,6 +78,23 @@ final class PresenceTest extends Scenario
         $this->assertSame($this->isPooled() ? null : true, $isConnected);
     }
 
+    /** In a full session pool, the job would wait for the session that its own worker holds. */
+    public function testAJobThatReconnectsGetsASpareSessionOnlyWithoutAPooler(): void
+    {
+        ExpiringProbe::dispatch('a');
+        $job = Queue::connection('after_commit')->pop();
+        $records = 0;
+        DB::listen(function (QueryExecuted $query) use (&$records): void {
+            $records += (int) str_contains($query->sql, '_record_presence');
+        });
+
+        DB::reconnect();
+
+        $spares = $records;
+        $job->delete();
+        $this->assertSame($this->isPooled() ? 0 : 1, $spares);
+    }
+
     public function testJobsThatReconnectLeaveNoConnectionOpen(): void
     {
         $sessions = [];
