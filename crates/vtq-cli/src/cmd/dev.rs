@@ -25,7 +25,7 @@ pub(super) async fn run(output: Output, args: DevArgs) -> anyhow::Result<Exit> {
     if let Some(word) = args.misplaced.first() {
         bail!("unexpected argument `{word}`: a command follows two dashes, as in `vtq dev -- psql`");
     }
-    let project = choose_project(&args)?;
+    let project = choose_project(output, &args)?;
     if args.reset && project.has_data() {
         if !args.yes && !confirm_reset(&project)? {
             output.remark("nothing was deleted");
@@ -51,17 +51,23 @@ pub(super) async fn run(output: Output, args: DevArgs) -> anyhow::Result<Exit> {
     command::exec(&session, framework::variables(&project, &session).await, program, arguments)
 }
 
-fn choose_project(args: &DevArgs) -> anyhow::Result<Project> {
+fn choose_project(output: Output, args: &DevArgs) -> anyhow::Result<Project> {
     if let Some(root) = &args.project {
         return Ok(Project::at(root)?);
     }
     let (package, used) = (Project::containing(Path::new("."))?, Project::used_in(Path::new("."))?);
+    if used.root().starts_with(package.root()) {
+        return Ok(used);
+    }
+    let (own, shared) = (package.root().display(), used.root().display());
     // Without a question that names it, a reset deletes no database above the current package.
-    if args.yes && !used.root().starts_with(package.root()) {
-        let (own, shared) = (package.root().display(), used.root().display());
+    if args.yes {
         tracing::warn!("{own} now has its own database, and the database of {shared} is unchanged");
         return Ok(package);
     }
+    output.remark(&format!(
+        "using the database of {shared}. For a separate one, run `vtq dev --project .` once in {own}"
+    ));
     Ok(used)
 }
 

@@ -96,6 +96,23 @@ fn new_manifest_or_repository_changes_no_directorys_database() {
 }
 
 #[test]
+fn package_is_told_that_it_shares_a_database_and_how_to_get_its_own() {
+    let machine = Machine::new();
+    machine.directory("my shop/.git");
+    let billing = machine.directory("my shop/billing");
+    let notice = || stderr_of(machine.dev(&["--", "true"]).current_dir(&billing), 0);
+    machine.sql("CREATE TABLE kept ()");
+    assert!(!notice().contains("--project"));
+
+    fs::write(billing.join("pyproject.toml"), "").unwrap();
+
+    assert!(notice().contains("`vtq dev --project .`"));
+    stdout_of(machine.dev(&["--project", ".", "--", "true"]).current_dir(&billing));
+    assert!(!notice().contains("--project"));
+    assert_eq!(stdout_of(machine.psql("SELECT to_regclass('kept') IS NULL").current_dir(&billing)), "t");
+}
+
+#[test]
 fn go_and_rails_get_urls_that_suit_them() {
     let machine = Machine::new();
     let _dev = machine.serve();
