@@ -4,9 +4,11 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Closure;
 use Illuminate\Database\Connection;
 use Illuminate\Support\Facades\Log;
 use PDO;
+use PDOException;
 use WeakReference;
 
 /**
@@ -27,6 +29,9 @@ final class Presence
 
     /** A lease of this length ends before vtq misses a heartbeat. */
     private const SHORT_LEASE_SECONDS = 120 - self::HEARTBEAT_SECONDS;
+
+    /** How long the server may need to end a session that was closed. */
+    private const SESSION_END_MICROSECONDS = 200_000;
 
     private string $queue = '';
 
@@ -123,7 +128,28 @@ final class Presence
             // Laravel connects lazily. If this opened the job's connection, the processes that it forks would share it.
             // Behind a pooler, the spare would prove nothing, and could take the last session of a pool from the job.
             $this->spare = clone $connection;
+            $open = $connection->getRawPdo();
+            if ($open instanceof Closure) {
+                $connection->setPdo(fn (): PDO => $this->openBesideSpare($open));
+            }
             $this->record(new Database($this->spare));
+        }
+    }
+
+    /**
+     * Opens the job's connection. At a connection limit, the spare makes way for it.
+     *
+     * @param Closure():PDO $open
+     */
+    private function openBesideSpare(Closure $open): PDO
+    {
+        try {
+            return $open();
+        } catch (PDOException) {
+            $this->closeSpare();
+            usleep(self::SESSION_END_MICROSECONDS);
+
+            return $open();
         }
     }
 

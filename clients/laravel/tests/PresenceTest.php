@@ -95,6 +95,30 @@ final class PresenceTest extends Scenario
         $this->assertSame($this->isPooled() ? 0 : 1, $spares);
     }
 
+    public function testTheSpareSessionMakesWayAtAConnectionLimit(): void
+    {
+        DB::unprepared('CREATE ROLE limited LOGIN CONNECTION LIMIT 1 IN ROLE postgres');
+        $observer = DB::connectUsing('observer', ['name' => 'observer'] + DB::getConfig(), force: true);
+        $sessions = $observer->table('pg_stat_activity')->where('usename', 'limited');
+        $owner = DB::getConfig('username');
+        ExpiringProbe::dispatch('a');
+        $job = Queue::connection('after_commit')->pop();
+        try {
+            // The next connection uses this role, although the object keeps its old settings.
+            config(['database.connections.pgsql.username' => 'limited']);
+            DB::reconnect();
+            $this->assertSame($this->isPooled() ? 0 : 1, $sessions->count());
+
+            $this->assertSame($this->isPooled() ? $owner : 'limited', DB::scalar('SELECT current_user'));
+        } finally {
+            config(['database.connections.pgsql.username' => $owner]);
+            DB::reconnect();
+            $job->delete();
+            $observer->unprepared('DROP ROLE limited');
+            DB::purge('observer');
+        }
+    }
+
     public function testJobsThatReconnectLeaveNoConnectionOpen(): void
     {
         $sessions = [];
