@@ -138,8 +138,10 @@ def kill_process(trial: Trial, jobs: set[int]) -> None:
 
 
 def send_crashers(trial: Trial, jobs: set[int], count: int) -> None:
+    """Waits until the crashers no longer share a process. A job that is sent earlier would race with the next crash."""
     crashers = trial.send("crash", count, max_attempts=2)
-    trial.wait_until("a job is rerun", lambda: any(trial.starts()[msg_id] > 1 for msg_id in jobs | crashers))
+    crashes = 1 if trial.application.is_pipe else 2
+    trial.wait_until("a job is rerun", lambda: any(trial.starts()[msg_id] > crashes for msg_id in jobs | crashers))
 
 
 def await_exit(trial: Trial, worker: Worker) -> None:
