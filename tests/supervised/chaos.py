@@ -61,15 +61,36 @@ class Run:
     def starts(self) -> Counter[int]:
         return Counter(event.msg_id for event in self.worker.events("start"))
 
+    def start_jobs(self, kind: str, count: int, seconds: float = 0.02) -> set[int]:
+        sent = {self.send(kind, seconds) for _ in range(count)}
+        self.worker.wait_until(f"the {kind} jobs have started", lambda: sent <= self.starts().keys())
+        return sent
+
+    def have_ended(self, jobs: set[int]) -> bool:
+        return not jobs & self.queued()
+
+    def pids_of(self, jobs: set[int]) -> set[int]:
+        return {event.pid for event in self.worker.events("start") if event.msg_id in jobs}
+
+    def occupy_every_process(self) -> set[int]:
+        """Starts long jobs until each process has one, so that a bad job interrupts some wherever it runs."""
+        gated = self.start_jobs("wait_for_gate", 2 * self.processes)
+        while len(self.pids_of(gated)) < self.processes:
+            # A replacement was not ready yet. Once it is, it has the fewest jobs, and so gets the next one.
+            probe = self.start_jobs("wait", 1, seconds=1)
+            self.worker.wait_until("the probe has ended", partial(self.have_ended, probe))
+            if self.pids_of(probe) - self.pids_of(gated):
+                gated |= self.start_jobs("wait_for_gate", 1)
+        return gated
+
     def work_beside_suspects(self) -> None:
         """Short jobs must complete while the suspects cannot, because those wait for the gate."""
-        gated = {self.send("wait_for_gate") for _ in range(2 * self.processes)}
-        self.worker.wait_until("the long jobs have started", lambda: gated <= self.starts().keys())
+        gated = self.occupy_every_process()
         kind = self.rng.choice(["crash", "spin", "hold_interpreter"])
         self.send(kind, timeout=None if kind == "crash" else 0.5)
         self.worker.wait_until("a long job is rerun", lambda: any(self.starts()[msg_id] > 1 for msg_id in gated))
         short = {self.send("wait") for _ in range(5)}
-        self.worker.wait_until("short jobs have completed beside the suspects", lambda: not short & self.queued())
+        self.worker.wait_until("short jobs have completed beside the suspects", partial(self.have_ended, short))
         (self.worker.directory / "gate").touch()
 
     def play_round(self, is_long: bool) -> None:
