@@ -7,6 +7,7 @@ from pathlib import Path
 
 # The latest release comes first.
 RELEASES = {
+    "0.6.0": "2e4e735266f65ad4e246291b76adca159555dafc",
     "0.5.0": "eec8c6db3d3de49d353446705b0b78d466167cc6",
     "0.4.0": "2ea3b9a20df3569fa6b024d4835c4c2db1e524fa",
     "0.3.0": "17fed34e50f0a3326eb93f7c04bd1b4026337833",

@@ -29,7 +29,7 @@ def test_alembic_upgrades_the_schema(empty_url, tmp_path, driver, dump, release)
     [migration] = blocks("upgrading")
     (tmp_path / "db/versions/upgrade_vtq.py").write_text(migration)
     script = subprocess.check_output([find_binary(), "migrate", "--sql", "--from", release])
-    (tmp_path / "db/versions/vtq-0.6.0.sql").write_bytes(script)
+    (tmp_path / "db/versions/vtq-0.7.0.sql").write_bytes(script)
     # Without a file, Alembic leaves the logging of this process alone.
     config = Config()
     config.set_main_option("script_location", str(tmp_path / "db"))

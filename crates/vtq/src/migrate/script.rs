@@ -13,8 +13,8 @@ use crate::sql::{self, File, LAST_GRANTING_VERSION, LAST_OFFLINE_VERSION, MIGRAT
 
 const FRAME: &str = include_str!("script.sql");
 /// Each release, and the number of migrations that every build with its version has.
-const RELEASES: [(&str, usize); 6] =
-    [("0.1.0", 9), ("0.2.0", 12), ("0.3.0", 14), ("0.4.0", 16), ("0.5.0", 17), ("0.6.0", 19)];
+const RELEASES: [(&str, usize); 7] =
+    [("0.1.0", 9), ("0.2.0", 12), ("0.3.0", 14), ("0.4.0", 16), ("0.5.0", 17), ("0.6.0", 19), ("0.7.0", 22)];
 /// Stands for a database without vtq. Its script also upgrades every release.
 const NO_RELEASE: &str = "none";
 
