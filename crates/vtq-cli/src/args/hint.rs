@@ -10,6 +10,9 @@ const PURGE: &str = "`vtq queue purge QUEUE` to remove queued messages, `vtq dlq
     `vtq queue drop QUEUE` to remove the whole queue";
 
 /// Each entry is (parent command, unknown subcommands, suggestion). A test checks that the suggestions exist.
+///
+/// A word that can mean "show" must lead to a command that changes nothing. `vtq read` uses an attempt. Such a word also
+/// needs an entry if it resembles a typo of another command, as `ready` does.
 const COMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "vtq",
@@ -18,14 +21,14 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ),
     ("vtq", &["enqueue", "push", "insert", "produce", "add", "send-message"], "`vtq send QUEUE MESSAGE`"),
     ("vtq", &["publish"], "`vtq topic publish TOPIC MESSAGE`, or `vtq send QUEUE MESSAGE` for one queue"),
-    ("vtq", &["receive", "dequeue", "fetch", "get", "poll", "receive-message"], "`vtq read QUEUE`"),
+    ("vtq", &["receive", "dequeue", "fetch", "poll", "receive-message"], "`vtq read QUEUE`"),
     ("vtq", &["pop"], "`vtq read QUEUE`, then `vtq ack QUEUE/ID:READ_CT`"),
     ("vtq", &["archive", "complete", "done", "delete-message"], "`vtq ack QUEUE/ID:READ_CT`"),
     ("vtq", &["nack", "reject"], "`vtq fail QUEUE/ID:READ_CT`"),
     ("vtq", &["set-vt", "set_vt", "touch", "change-message-visibility"], "`vtq extend QUEUE/ID:READ_CT`"),
     ("vtq", &["snooze"], "`vtq defer QUEUE/ID:READ_CT`"),
-    ("vtq", &["list", "ls", "stats", "metrics", "top", "list-queues"], "`vtq queues`"),
-    ("vtq", &["jobs", "tasks", "find", "browse"], "`vtq messages QUEUE`"),
+    ("vtq", &["list", "ls", "stat", "stats", "metrics", "top", "list-queues", "paused"], "`vtq queues`"),
+    ("vtq", &["jobs", "tasks", "find", "browse", "ready", "sent"], "`vtq messages QUEUE`"),
     ("vtq", &["workers", "processes", "ps"], "`vtq status`"),
     (
         "vtq",
@@ -33,7 +36,12 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         "`vtq health` for a worker with --http, or `vtq status --check` for any worker",
     ),
     ("vtq", &["web", "ui", "dashboard"], "`vtq serve`"),
-    ("vtq", &["show", "inspect", "describe", "job", "why"], "`vtq explain QUEUE/ID`"),
+    (
+        "vtq",
+        &["get", "show", "view", "inspect", "describe"],
+        "`vtq queues` for the queues, `vtq peek QUEUE` for the next message, or `vtq explain QUEUE/ID` for any message",
+    ),
+    ("vtq", &["job", "why"], "`vtq explain QUEUE/ID`"),
     ("vtq", &["create", "create-queue"], "`vtq queue create QUEUE`"),
     ("vtq", &["drop", "drop-queue", "delete-queue"], "`vtq queue drop QUEUE`"),
     (
@@ -71,7 +79,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
         &["redrive", "requeue", "replay", "queue:retry"],
         "`vtq dlq retry QUEUE/ID`, or `vtq dlq retry-all QUEUE`",
     ),
-    ("vtq", &["dead", "dead-letters", "failed", "queue:failed"], "`vtq dlq list`"),
+    ("vtq", &["dead", "dead-letters", "failed", "fails", "queue:failed"], "`vtq dlq list`"),
     ("vtq", &["restore", "revert", "undelete"], "`vtq undo`"),
     ("vtq", &["stop"], "`vtq pause QUEUE` to pause all workers, or SIGTERM to stop one"),
     ("vtq", &["init", "install", "setup", "upgrade"], "`vtq migrate`"),
@@ -86,15 +94,20 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ),
     ("vtq", &["log", "logs", "history"], "`vtq attempts QUEUE/ID` for a message's failed attempts"),
     ("vtq", &["count", "size", "info", "pending"], "`vtq queues`"),
-    ("vtq", &["head"], "`vtq peek QUEUE`"),
+    ("vtq", &["head", "cat"], "`vtq peek QUEUE`"),
     ("vtq", &["kill", "abort"], "`vtq cancel QUEUE/ID`"),
     ("vtq", &["check", "diagnose"], "`vtq doctor`"),
     ("vtq", &["retry-all"], "`vtq dlq retry-all QUEUE`"),
     ("vtq dlq", &["ls"], "`vtq dlq list`"),
+    (
+        "vtq dlq",
+        &["get", "view", "inspect", "describe", "cat", "peek", "read"],
+        "`vtq dlq list`, or `vtq dlq show QUEUE/ID`",
+    ),
     ("vtq queue", &["ls"], "`vtq queue list`"),
-    ("vtq queue", &["info", "describe", "get"], "`vtq queue show QUEUE`"),
-    ("vtq queue", &["update", "edit", "config"], "`vtq queue set QUEUE`"),
-    ("vtq schedule", &["ls", "show"], "`vtq schedule list`"),
+    ("vtq queue", &["info", "describe", "get", "view", "inspect", "config"], "`vtq queue show QUEUE`"),
+    ("vtq queue", &["update", "edit"], "`vtq queue set QUEUE`"),
+    ("vtq schedule", &["ls", "show", "get", "view", "describe"], "`vtq schedule list`"),
     ("vtq schedule", &["create", "new", "set", "update"], "`vtq schedule add NAME`"),
     ("vtq schedule", &["delete", "drop", "rm"], "`vtq schedule remove NAME`"),
     ("vtq", &["migrate-get"], "`vtq migrate --sql`"),

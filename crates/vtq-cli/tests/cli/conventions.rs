@@ -259,3 +259,25 @@ async fn missing_privilege_leads_to_vtq_grant() {
     assert!(refusal(&["send", "orders", "1"]).contains("vtq grant ROLE"));
     assert!(!refusal(&["migrate"]).contains("vtq grant"));
 }
+
+#[test]
+fn word_for_looking_leads_to_a_command_that_changes_nothing() {
+    for (typed, suggested) in [
+        ("get queues", &["queues", "peek QUEUE", "explain QUEUE/ID"][..]),
+        ("show queues", &["queues", "peek QUEUE", "explain QUEUE/ID"]),
+        ("cat orders", &["peek QUEUE"]),
+        ("ready orders", &["messages QUEUE"]),
+        ("sent orders", &["messages QUEUE"]),
+        ("fails orders", &["dlq list"]),
+        ("paused", &["queues"]),
+        ("stat", &["queues"]),
+        ("queue config orders", &["queue show QUEUE"]),
+        ("dlq get orders", &["dlq list", "dlq show QUEUE/ID"]),
+    ] {
+        let refusal = run(bare(&typed.split(' ').collect::<Vec<_>>())).failed();
+
+        let (_, advice) = refusal.split_once(": use ").expect(&refusal);
+        let commands: Vec<_> = advice.split('`').filter_map(|part| part.strip_prefix("vtq ")).collect();
+        assert_eq!(commands, suggested, "{refusal}");
+    }
+}
