@@ -185,12 +185,12 @@ impl Error {
     }
 
     /// Reports a missing per-queue function as `QueueNotFound`, for when the transaction is aborted and cannot be
-    /// queried for the real cause.
+    /// queried for the real cause. The server's error is dropped, because it only names a private function.
     pub(crate) fn without_queue(self, what: &str) -> Self {
         let sentence = format!(
             "cannot {what}: the queue does not exist or is incomplete. Run `vtq queue create` to create or repair it"
         );
-        Self(Box::new(Inner { kind: ErrorKind::QueueNotFound, message: sentence, ..*self.0 }))
+        Self(Box::new(Inner { kind: ErrorKind::QueueNotFound, message: sentence, source: None, ..*self.0 }))
     }
 
     /// Returns whether a shard rejected a key that belongs to another shard.

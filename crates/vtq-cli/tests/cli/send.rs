@@ -117,6 +117,33 @@ async fn error_for_an_unknown_queue_shows_the_fix() {
     assert!(near.ends_with("did you mean `orders`? Or create it with: vtq queue create ordres"), "{near}");
 }
 
+const ORDERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/orders.ndjson");
+
+#[tokio::test]
+async fn file_for_a_missing_or_renamed_queue_gets_the_error_of_a_single_send() {
+    let cli = Cli::with_queues(&["orders", "old"]).await;
+    cli.run(&["queue", "rename", "old", "new"]).done();
+
+    for queue in ["nowhere", "ordres", "old"] {
+        let single = cli.run(&["send", queue, "1"]).failed();
+
+        for command in [&["send"][..], &["batch", "send"]] {
+            let refusal = cli.run(&[command, &[queue, "--file", ORDERS]].concat()).failed();
+            assert_eq!(refusal, format!("nothing from {ORDERS} was sent: {single}"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn error_of_a_file_for_an_incomplete_queue_names_no_private_function() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    cli.db.client().await.batch_execute(r#"DROP FUNCTION vtq."_orders.send_batch""#).await.unwrap();
+
+    let refusal = cli.run(&["send", "orders", "--file", ORDERS]).failed();
+
+    assert!(refusal.ends_with("Run `vtq queue create` to create or repair it"), "{refusal}");
+}
+
 #[tokio::test]
 async fn expired_message_is_not_delivered() {
     let cli = Cli::with_queues(&["orders"]).await;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use tokio_postgres::Transaction;
-use vtq::{Outgoing, Queue, SendOptions, Vtq};
+use vtq::{ErrorKind, Outgoing, Queue, SendOptions, Vtq};
 
 use super::options::expiring;
 use crate::args::Global;
@@ -40,7 +40,12 @@ impl Loader for Send<'_> {
     }
 
     async fn put(&mut self, queue: &Queue, tx: &Transaction<'_>, batch: &[Outgoing]) -> vtq::Result<()> {
-        queue.on(tx).send_batch(batch, &self.options).await.map(drop)
+        let sent = queue.on(tx).send_batch(batch, &self.options).await;
+        if sent.as_ref().is_err_and(|error| error.kind() == ErrorKind::QueueNotFound) {
+            // The aborted transaction cannot tell whether the queue is missing or renamed, but another connection can.
+            queue.options().await?;
+        }
+        sent.map(drop)
     }
 
     fn refused(name: &str, error: &vtq::Error) -> String {
