@@ -241,6 +241,8 @@ catalog! {
         STRAY: "stray", Warn, [], "a --pipe process has printed a line that is not a reply";
         REPLY_OVERDUE: "reply_overdue", Warn, [queue, msg_id],
             "a --pipe process has printed no reply for 10 s after a stray line";
+        NO_REPLY_YET: "no_reply_yet", Info, [queue, msg_id],
+            "a --pipe command has never replied, and has had a message for 10 s";
         UNASKED: "unasked", Warn, [],
             "a --pipe process has printed a second reply, or an unfinished line after its reply";
     }

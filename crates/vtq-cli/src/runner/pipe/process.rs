@@ -30,7 +30,8 @@ const OUTPUT_INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 /// No process is stopped sooner than this after a request, because it is probably about to read it.
 const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// If no reply follows stray output within this time, that output may have been meant as the reply.
+/// If no reply follows stray output within this time, that output may have been meant as the reply. A first reply
+/// that takes this long may be in a buffer.
 const REPLY_OVERDUE: Duration = Duration::from_secs(10);
 /// How long a child may take to exit after its input is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,8 +42,8 @@ const EXTRA_OUTPUT_TIMEOUT: Duration = Duration::from_millis(1);
 
 const NO_REPLY: &str = "the --pipe process has written to standard output, but has not replied; \
     a reply is a JSON object with \"outcome\", on one line of its own";
-const NO_OUTPUT: &str = "the --pipe process has never replied; if it has finished the job, \
-    check that it and every other program of its pipeline flush standard output after each line";
+const NO_OUTPUT: &str = "the --pipe command has not replied yet; the job may just be slow, but if it has finished, \
+    check that the handler and every other program of its pipeline flush standard output after each line";
 const LONG_REQUEST: &str = "the request is longer than 64 KiB, which is the default limit of some line readers, \
     such as Go's bufio.Scanner";
 const COMMON_LINE_LIMIT: usize = 64 * 1024;
@@ -116,6 +117,15 @@ pub(super) struct Exited {
     /// The error in its output.
     pub(super) printed: ErrorInfo,
     request_bytes: usize,
+}
+
+impl Request<'_> {
+    /// Logs an event that concerns this message.
+    fn log_about(&self, event: &'static events::Event, text: &str) {
+        let queue = self.context.queue();
+        let id = self.context.lease().id;
+        self.log.emit(Line::new(event, format!("{queue}/{id}: {text}")).queue(queue).with("msg_id", id));
+    }
 }
 
 impl Exchange {
@@ -293,6 +303,7 @@ impl Process {
     /// Applies the time limits, and returns the time until the next check.
     async fn check(&mut self, request: &Request<'_>) -> Result<Duration, ReplyError> {
         if self.has_read(request.context) {
+            self.check_silence(request);
             self.check_output(request);
             return Ok(OUTPUT_INTERVAL);
         }
@@ -333,19 +344,22 @@ impl Process {
         }
     }
 
+    /// Hints that the reply may be in a buffer. A slow first job looks the same, so the job continues.
+    fn check_silence(&self, request: &Request<'_>) {
+        let is_silent =
+            self.stdout.unanswered_since.is_none() && self.exchange.unread_at.elapsed() >= REPLY_OVERDUE;
+        if is_silent && self.starts.take_flush_hint() {
+            request.log_about(events::NO_REPLY_YET, NO_OUTPUT);
+        }
+    }
+
     fn check_output(&mut self, request: &Request<'_>) {
         let since = self.stdout.unanswered_since.map(|at| at.max(self.exchange.unread_at));
         if since.is_none_or(|at| at.elapsed() < REPLY_OVERDUE) {
             return;
         }
         if !std::mem::replace(&mut self.has_warned, true) {
-            let queue = request.context.queue();
-            let id = request.context.lease().id;
-            request.log.emit(
-                Line::new(events::REPLY_OVERDUE, format!("{queue}/{id}: {NO_REPLY}"))
-                    .queue(queue)
-                    .with("msg_id", id),
-            );
+            request.log_about(events::REPLY_OVERDUE, NO_REPLY);
         }
         // The last line is either a reply after a log fragment, or a log line that quotes a reply. The end of the input
         // shows which: a process that has finished exits, and one that is still working replies.

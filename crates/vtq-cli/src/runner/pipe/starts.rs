@@ -98,6 +98,7 @@ struct State {
     /// Processes that read a message, but never sent a valid reply. Any reply resets it.
     deaths: Backoff,
     has_replies: bool,
+    has_hinted_at_flush: bool,
 }
 
 #[derive(Debug, Default)]
@@ -153,6 +154,12 @@ impl Starts {
     /// Returns whether any process of the pool has ever replied.
     pub(super) fn has_replies(&self) -> bool {
         self.state().has_replies
+    }
+
+    /// Returns whether to hint that replies must be flushed. That happens at most once, and only before the first reply.
+    pub(super) fn take_flush_hint(&self) -> bool {
+        let mut state = self.state();
+        !state.has_replies && !std::mem::replace(&mut state.has_hinted_at_flush, true)
     }
 
     pub(super) fn count_death(&self) {

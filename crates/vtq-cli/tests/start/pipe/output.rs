@@ -120,6 +120,31 @@ async fn overdue_reply_is_a_warning_and_still_decides_the_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_handler_that_has_never_replied_gets_one_hint_and_its_jobs_continue() {
+    let slow = serving("until [ -e go ]; do sleep 0.2; done");
+    let (replied, silent) = (with_messages(ONE_ATTEMPT, 1).await, with_messages(ONE_ATTEMPT, 2).await);
+    let handler = format!("if mkdir first 2> /dev/null; then read -r line; {DONE}; fi; {slow}");
+    let replied_worker = replied.start(&["--log", "json", "--pipe", &handler]);
+    wait_until(LIMIT, "the first reply", async || replied.fate(1).await == "done").await;
+    replied.send("1").await;
+    wait_until(LIMIT, "the slow job", async || replied.count("vtq.q WHERE read_ct = 1").await == 1).await;
+    let silent_worker = silent.start(&["--log", "json", "--pipe", &slow]);
+
+    silent_worker.says("flush standard output").await;
+
+    for (world, worker, expected) in [(silent, silent_worker, 1), (replied, replied_worker, 0)] {
+        fs::write(world.path("go"), "").unwrap();
+        wait_until(LIMIT, "both jobs", async || world.count("vtq.q_archive").await == 2).await;
+        worker.signal(Signal::SIGTERM);
+        let log = worker.ended().await.stderr;
+        let lines = log.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let hints: Vec<_> = lines.filter(|line| line["event"] == "no_reply_yet").collect();
+        assert_eq!(hints.len(), expected, "{log}");
+        assert!(hints.iter().all(|hint| hint["level"] == "info" && hint["queue"] == "q"), "{log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn reply_at_the_end_of_the_last_line_counts_unless_it_may_be_the_payload() {
     let world = World::with_options(ONE_ATTEMPT).await;
     let plain = world.send("1").await;
