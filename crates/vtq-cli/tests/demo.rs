@@ -3,14 +3,17 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 #![cfg_attr(not(feature = "all-tests"), allow(dead_code, unused_imports))]
 
-use std::fs;
-use std::io::{BufRead, BufReader};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use nix::pty::openpty;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
@@ -210,4 +213,100 @@ fn queue_with_messages_is_not_dropped_without_confirmation() {
         let password = cluster.url().split([':', '@']).nth(2).unwrap().to_owned();
         assert!(!text(&output.stderr).contains(&password) && !text(&output.stdout).contains(&password));
     }
+}
+
+const QUESTION: &str = "instead of using a temporary server? [y/N]";
+
+/// A demo with one message, whose standard input and standard error are a terminal.
+struct OnTerminal {
+    child: Child,
+    terminal: File,
+}
+
+impl OnTerminal {
+    fn start(temporary: &Temporary, args: &[&str], variables: &[(&str, &str)]) -> Self {
+        let file = temporary.0.join("one.ndjson");
+        fs::write(&file, "1\n").unwrap();
+        let mut command = temporary.demo(&["--file", file.to_str().unwrap()]);
+        let ends = openpty(None, None).unwrap();
+        // Other tests' processes must not inherit the terminal, and only a clone is closed on exec.
+        let terminal = File::from(ends.master.try_clone().unwrap());
+        command.stdin(ends.slave.try_clone().unwrap()).stderr(ends.slave.try_clone().unwrap());
+        drop(ends);
+        let child = command.args(args).envs(variables.iter().copied()).stdout(Stdio::null()).spawn().unwrap();
+        Self { child, terminal }
+    }
+
+    /// Types these keys, and returns what the terminal has shown when the demo has succeeded.
+    fn answer(mut self, keys: &str) -> String {
+        self.terminal.write_all(keys.as_bytes()).unwrap();
+        let mut shown = Vec::new();
+        // Linux reports the end of a terminal's output as an error.
+        let _ = self.terminal.read_to_end(&mut shown);
+        assert_eq!(self.child.wait().unwrap().code(), Some(0), "{}", text(&shown));
+        text(&shown)
+    }
+}
+
+#[test]
+#[cfg(feature = "all-tests")]
+fn default_on_a_terminal_is_a_temporary_server_whatever_the_environment_names() {
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = other.local_addr().unwrap().port().to_string();
+    let url = format!("postgres://app:S3CRET@127.0.0.1:{port}/shop");
+    let (enter, end_of_input) = ("\n", "\u{4}");
+    for (keys, variables) in [
+        (enter, &[("DATABASE_URL", url.as_str()), ("VTQ_DEV_PORT", &port)][..]),
+        (
+            end_of_input,
+            &[("PGHOST", "127.0.0.1"), ("PGPORT", &port), ("PGUSER", "app"), ("PGSSLMODE", "require")],
+        ),
+    ] {
+        let temporary = Temporary::new();
+
+        let shown = OnTerminal::start(&temporary, &[], variables).answer(keys);
+
+        assert!(shown.contains(QUESTION) && shown.contains(&format!("127.0.0.1:{port}")), "{shown}");
+        assert!(shown.contains("The database was removed"), "{shown}");
+        assert!(!shown.contains("S3CRET") && !shown.contains("warning"), "{shown}");
+    }
+    other.set_nonblocking(true).unwrap();
+    assert!(other.accept().is_err());
+}
+
+#[test]
+#[cfg(feature = "all-tests")]
+fn specified_database_is_used_on_a_terminal_after_a_yes_or_with_a_flag() {
+    let cluster = vtq_dev::Cluster::builder().fetch_if_missing().start().unwrap();
+    let (temporary, url) = (Temporary::new(), cluster.url());
+    let start = |args: &[&str]| OnTerminal::start(&temporary, args, &[("DATABASE_URL", &url)]);
+
+    let confirmed = start(&[]).answer("y\n");
+    let with_yes = start(&["--yes"]).answer("\n");
+    let mut drop_queue = Command::new(env!("CARGO_BIN_EXE_vtq"));
+    drop_queue.args(["queue", "drop", "demo", "--yes", "--database-url", &url]);
+    assert_eq!(code(&drop_queue.output().unwrap()), Some(0));
+    let with_url = start(&["--database-url", &url]).answer("\n");
+
+    for (shown, is_asked) in [(confirmed, true), (with_yes, false), (with_url, false)] {
+        assert_eq!(shown.contains(QUESTION), is_asked, "{shown}");
+        assert!(shown.contains("Queue demo was kept"), "{shown}");
+    }
+}
+
+#[test]
+#[cfg(feature = "all-tests")]
+fn ctrl_c_ends_the_question() {
+    let temporary = Temporary::new();
+    let mut demo = OnTerminal::start(&temporary, &[], &[("PGHOST", temporary.0.to_str().unwrap())]);
+    let mut shown = Vec::new();
+    while !shown.ends_with(QUESTION.as_bytes()) {
+        let mut byte = [0];
+        demo.terminal.read_exact(&mut byte).unwrap();
+        shown.extend(byte);
+    }
+
+    interrupt(&demo.child);
+
+    assert_eq!(demo.child.wait().unwrap().signal(), Some(Signal::SIGINT as i32));
 }

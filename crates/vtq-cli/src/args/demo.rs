@@ -6,6 +6,7 @@ use std::path::PathBuf;
 ///
 /// Starts a temporary PostgreSQL server, sends sample webhooks through a queue, and prints their outcomes. The server is
 /// removed at the end. If you specify a database, the demo uses it instead and leaves a queue named `demo` in it.
+/// On a terminal, it asks before it uses a database from DATABASE_URL or PGHOST.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DemoArgs {
     /// Send the messages in this file, one JSON value per line, instead of the built-in sample
@@ -14,7 +15,7 @@ pub(crate) struct DemoArgs {
     /// Keep the temporary server running until Ctrl-C, so that you can explore it
     #[arg(long)]
     pub(crate) keep: bool,
-    /// Drop the queue `demo` if it already exists
+    /// Use the specified database without confirmation, and drop its queue `demo` if that exists
     #[arg(long, short)]
     pub(crate) yes: bool,
     /// Run as the worker process, and take this many milliseconds per message

@@ -71,7 +71,7 @@ pub(crate) struct Global {
     pub(crate) command: String,
     /// Whether the command line names the database, and not the environment.
     #[arg(skip)]
-    is_database_typed: bool,
+    pub(crate) is_database_typed: bool,
 }
 
 /// When to use color.

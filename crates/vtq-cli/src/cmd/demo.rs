@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use vtq::{Outgoing, SendOptions};
 
-use self::database::{Database, QUEUE};
+use self::database::{Database, QUEUE, Server};
 use self::facts::Facts;
 use self::progress::Progress;
 use self::supervisor::Supervisor;
@@ -39,11 +39,13 @@ pub(crate) async fn run(global: &Global, args: DemoArgs) -> anyhow::Result<Exit>
     if let Some(pace) = args.worker_child {
         return handler::work(global, Duration::from_millis(pace)).await;
     }
-    // Catch signals first, so that Ctrl-C still cleans up.
+    // A caught signal would not end the question, so this comes first.
+    let server = Server::choose(global, &args)?;
+    // Catch signals before anything is created, so that Ctrl-C cleans up.
     let mut signals = Signals::catch()?;
     let progress = Progress::new(global);
     let messages = sample::load(args.file.as_deref())?;
-    let Some(mut database) = Database::open(global, &progress, &mut signals).await? else {
+    let Some(mut database) = Database::open(global, server, &progress, &mut signals).await? else {
         progress.clear();
         return Ok(Exit::Interrupted);
     };

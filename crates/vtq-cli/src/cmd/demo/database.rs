@@ -5,19 +5,52 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use tokio::task;
 use vtq::admin::Exact;
+use vtq::signals::Signals;
 use vtq::{Backoff, ConnectOptions, ErrorKind, Queue, QueueOptions, Vtq};
 use vtq_dev::Cluster;
 
 use super::progress::Progress;
 use crate::args::Global;
-use vtq::signals::Signals;
-
+use crate::args::demo::DemoArgs;
+use crate::output::ask;
 use crate::support::metrics::live_count;
 
 /// The queue that the demo creates.
 pub(super) const QUEUE: &str = "demo";
 /// The database in a temporary cluster.
 const DATABASE: &str = "postgres";
+
+/// Where the demo runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Server {
+    Temporary,
+    /// The server that the command line or the environment names.
+    Specified,
+}
+
+impl Server {
+    /// Chooses the server. On a terminal, it asks before using one that only the environment names, because those
+    /// variables may have been set for another purpose.
+    pub(super) fn choose(global: &Global, args: &DemoArgs) -> anyhow::Result<Self> {
+        anyhow::ensure!(
+            global.shard_urls().is_empty(),
+            "the demo needs a single database: run it without VTQ_SHARD_URLS and --shard-urls"
+        );
+        if !global.names_a_database() {
+            return Ok(Self::Temporary);
+        }
+        if global.is_database_typed || args.yes {
+            return Ok(Self::Specified);
+        }
+        let name = global.options().map_or_else(|_| "a database".to_owned(), |options| options.redacted());
+        let question =
+            format!("the environment names {name}. Install vtq there, instead of using a temporary server?");
+        Ok(match ask(&question)? {
+            Some(false) => Self::Temporary,
+            Some(true) | None => Self::Specified,
+        })
+    }
+}
 
 /// A database, and its cluster if the demo started one. Dropping it removes the cluster.
 #[derive(Debug)]
@@ -32,14 +65,11 @@ impl Database {
     /// Connects to the specified database, or starts a temporary one. Returns `None` if a signal interrupts it.
     pub(super) async fn open(
         global: &Global,
+        server: Server,
         progress: &Progress,
         signals: &mut Signals,
     ) -> anyhow::Result<Option<Self>> {
-        anyhow::ensure!(
-            global.shard_urls().is_empty(),
-            "the demo needs a single database: run it without VTQ_SHARD_URLS and --shard-urls"
-        );
-        let (vtq, cluster) = if global.names_a_database() {
+        let (vtq, cluster) = if server == Server::Specified {
             progress.begin("connecting");
             let vtq = tokio::select! {
                 vtq = global.connect() => vtq?,

@@ -11,6 +11,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
 
 use super::database::Database;
+use crate::development::PORT_VARIABLE;
 
 /// How long a worker may take to stop before it is killed.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
@@ -37,12 +38,12 @@ impl Supervisor {
     pub(super) fn start(&mut self) -> anyhow::Result<u32> {
         let mut command = Command::new(program()?);
         match &self.url {
-            // The `PG*` variables describe the user's database, not the temporary one.
+            // The `PG*` variables and that of `vtq dev` describe the user's database, not the temporary one.
             Some(url) => {
                 for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("PG")) {
                     command.env_remove(name);
                 }
-                command.env("DATABASE_URL", url).arg("demo");
+                command.env_remove(PORT_VARIABLE).env("DATABASE_URL", url).arg("demo");
             }
             // Reusing our arguments selects the same database and exposes nothing new in `ps`.
             None => {
