@@ -50,6 +50,26 @@ fn database_of_the_environment_gets_no_connection() {
     assert!(other.accept().is_err());
 }
 
+#[test]
+fn settings_that_turn_encryption_off_are_kept() {
+    let machine = Machine::new();
+    let _dev = machine.serve();
+    for (name, value, expected) in [
+        ("PGSSLMODE", "disable", "disable"),
+        ("PGSSLMODE", "allow", "allow"),
+        ("PGSSLMODE", "prefer", "unset"),
+        ("PGGSSENCMODE", "disable", "disable"),
+        ("PGCHANNELBINDING", "disable", "disable"),
+        ("PGCHANNELBINDING", "require", "unset"),
+    ] {
+        let script = format!("vtq migrate > /dev/null && psql -Xc '' && echo ${{{name}:-unset}}");
+
+        let found = stdout_of(machine.dev(&["--", "sh", "-c", &script]).env(name, value));
+
+        assert_eq!(found, expected, "{name}={value}");
+    }
+}
+
 #[tokio::test]
 async fn ctrl_c_inside_psql_cancels_only_its_query() {
     let machine = Machine::new();

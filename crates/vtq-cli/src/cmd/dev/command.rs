@@ -28,6 +28,15 @@ const FOREIGN_VARIABLES: [&str; 9] = [
     "VTQ_SHARD_URLS",
 ];
 
+/// These settings are kept, because they suit a server without encryption, and some drivers need them. `prefer` is not
+/// among them: node-postgres treats it as `require`, and it is libpq's default anyway.
+const SUITABLE_SETTINGS: [(&str, &str); 4] = [
+    ("PGCHANNELBINDING", "disable"),
+    ("PGGSSENCMODE", "disable"),
+    ("PGSSLMODE", "allow"),
+    ("PGSSLMODE", "disable"),
+];
+
 /// The exit codes of a shell for a command that it cannot start.
 const NOT_EXECUTABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
@@ -41,8 +50,8 @@ pub(super) fn exec(
     arguments: &[OsString],
 ) -> anyhow::Result<Exit> {
     let mut command = Command::new(program);
-    for (name, _) in env::vars_os() {
-        if FOREIGN_VARIABLES.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+    for (name, value) in env::vars_os() {
+        if is_foreign(&name.to_string_lossy(), &value.to_string_lossy()) {
             command.env_remove(name);
         }
     }
@@ -55,6 +64,11 @@ pub(super) fn exec(
         .exec();
     print_error(&clean(&format!("cannot run `{}`: {error}", program.display())));
     Ok(Exit::As(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }))
+}
+
+fn is_foreign(name: &str, value: &str) -> bool {
+    FOREIGN_VARIABLES.iter().any(|prefix| name.starts_with(prefix))
+        && !SUITABLE_SETTINGS.contains(&(name, value))
 }
 
 /// Adds the directories of vtq and psql. They come last, because they can contain other programs too.
