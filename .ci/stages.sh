@@ -327,14 +327,14 @@ stage_upgrade() {
     build_program
     fetch_newest_server
     local release drill=(env "${newest_server[@]}" tests/drills/upgrade)
-    for release in 0.5.0 0.4.0 0.3.0 0.2.0 0.1.0; do
+    for release in 0.6.0 0.5.0 0.4.0 0.3.0 0.2.0 0.1.0; do
         step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
         step "upgrade from $release under load" 30m \
             env VTQ_PREVIOUS="$cache/vtq-$release" VTQ="$(target_dir)/debug/vtq" "${drill[@]}"
     done
     step 'build a trial migration' 10m bash .ci/build-for-upgrade "$cache" trial
     step 'upgrade under load, with the trial migration' 15m \
-        env VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
+        env VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
 }
 
 # Debian has no package of Citus, so the machine must have it. The GitHub workflow uses the vendor's image.
@@ -363,18 +363,18 @@ stage_comparison() {
     packages base python node chaos
     build_program
     local release
-    for release in 0.5.0 0.4.0 0.3.0 0.2.0; do
+    for release in 0.6.0 0.5.0 0.4.0 0.3.0 0.2.0; do
         step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
     done
-    step 'ordinary applications on 0.5.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
-    step 'combinations of conditions on 0.5.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run conditions
-    step 'fixed regressions on 0.5.0 and on the work tree' 10m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.5.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run regressions
-    step 'programs with steps on workers of five releases' 15m env VTQ_CLIENTS="$cache/clients" \
+    step 'ordinary applications on 0.6.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
+    step 'combinations of conditions on 0.6.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run conditions
+    step 'fixed regressions on 0.6.0 and on the work tree' 10m env VTQ_CLIENTS="$cache/clients" \
+        VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run regressions
+    step 'programs with steps on workers of six releases' 20m env VTQ_CLIENTS="$cache/clients" \
         VTQ="$(target_dir)/debug/vtq" PYTHONPATH=tests/drills:tests/compatibility \
-        clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.5.0,0.4.0,0.3.0,0.2.0}
+        clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.6.0,0.5.0,0.4.0,0.3.0,0.2.0}
 }
 
 stage_release() {

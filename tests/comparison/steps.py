@@ -1,6 +1,6 @@
 """Runs the cases of tests/steps/released.json on the packages of earlier releases.
 
-Usage: steps.py PROGRAM_OF_0.5.0 PROGRAM_OF_0.4.0 PROGRAM_OF_0.3.0 PROGRAM_OF_0.2.0.
+Usage: steps.py DIRECTORY/vtq-RELEASE... It runs each fleet that needs only these releases' programs.
 VTQ is the program of the work tree.
 """
 
@@ -34,6 +34,25 @@ SELECT r.result, d.headers #>> '{vtq_dead_letter,error_class}'
 FROM vtq.results('conformance', ARRAY[%s::bigint]) AS r LEFT JOIN vtq.conformance_dlq AS d USING (msg_id)
 """
 MAX_TURNS = 20
+# The builds whose workers take turns on one queue.
+FLEETS = [
+    ["0.6.0"],
+    ["0.6.0", "current"],
+    ["current", "0.6.0"],
+    ["0.5.0"],
+    ["0.5.0", "current"],
+    ["current", "0.5.0"],
+    ["0.4.0"],
+    ["0.4.0", "current"],
+    ["current", "0.4.0"],
+    ["0.3.0", "current"],
+    ["current", "0.3.0"],
+    ["current", "0.2.0", "0.4.0", "0.3.0"],
+    ["0.4.0", "0.2.0", "current", "0.3.0"],
+    ["0.2.0", "current", "0.3.0", "0.4.0"],
+    ["0.5.0", "0.2.0", "current", "0.3.0", "0.4.0"],
+    ["0.6.0", "0.2.0", "current", "0.3.0", "0.5.0", "0.4.0"],
+]
 
 
 def install(name: str, program: str, directory: Path) -> Build:
@@ -94,28 +113,19 @@ def differences(builds: list[Build], language: str, directory: Path) -> list[str
 
 
 def main() -> int:
+    programs = {Path(program).name.removeprefix("vtq-"): program for program in sys.argv[1:]}
+    if not programs or not programs.keys() <= set().union(*FLEETS):
+        raise SystemExit(__doc__)
+    programs["current"] = stage.VTQ
+    fleets = [fleet for fleet in FLEETS if programs.keys() >= set(fleet)]
     has_failed = False
     with tempfile.TemporaryDirectory() as folder, stage.database() as server:
-        programs = zip(["current", "0.5.0", "0.4.0", "0.3.0", "0.2.0"], [stage.VTQ, *sys.argv[1:]], strict=True)
-        current, latest, previous, older, oldest = (install(name, program, Path(folder)) for name, program in programs)
-        fleets = [
-            [latest],
-            [latest, current],
-            [current, latest],
-            [previous],
-            [previous, current],
-            [current, previous],
-            [older, current],
-            [current, older],
-            [current, oldest, previous, older],
-            [previous, oldest, current, older],
-            [oldest, current, older, previous],
-            [latest, oldest, current, older, previous],
-        ]
-        for number, (builds, language) in enumerate(itertools.product(fleets, WORKERS)):
-            server.new_database(f"fleet_{number}", (current if current in builds else builds[0]).program)
+        installed = {name: install(name, program, Path(folder)) for name, program in programs.items()}
+        for number, (fleet, language) in enumerate(itertools.product(fleets, WORKERS)):
+            builds = [installed[name] for name in fleet]
+            server.new_database(f"fleet_{number}", installed["current" if "current" in fleet else fleet[0]].program)
             found = differences(builds, language, Path(folder))
-            print(f"{language} on {', '.join(build.name for build in builds)}:", *found or ["ok"], sep="\n  ")
+            print(f"{language} on {', '.join(fleet)}:", *found or ["ok"], sep="\n  ")
             has_failed |= bool(found)
     return int(has_failed)
 
