@@ -76,6 +76,47 @@ async fn outage_dead_letters_no_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn breaker_opens_again_after_each_single_success_of_an_outage() {
+    let fixture =
+        Fixture::new(quick().max_attempts(20).backoff(&Backoff::fixed(Duration::from_millis(200)))).await;
+    let answers_once = Arc::new(AtomicBool::new(false));
+    let answers = answers_once.clone();
+    let flapping = handler_fn(move |_, _| {
+        let is_up = answers.swap(false, Ordering::Relaxed);
+        async move { if is_up { Ok(()) } else { Err("503 Service Unavailable") } }
+    });
+    send(&fixture, "1", 200).await;
+    let worker = fixture.start(flapping, |builder| builder);
+
+    for opening in 1..=3 {
+        until("the breaker to open", async || openings(&worker.events) == opening).await;
+        answers_once.store(opening < 3, Ordering::Relaxed);
+    }
+
+    assert_eq!((fixture.archived().await, fixture.dead().await), (2, 0));
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_of_ten_bad_messages_do_not_open_a_breaker_that_was_never_open() {
+    let fixture = Fixture::new(quick()).await;
+    let worker = fixture.start(picky(), |builder| builder);
+    let first_failure_is_held = "SELECT count(*) FROM vtq.send_batch('q', array_fill('false'::jsonb, '{10}'),
+        policy => '{\"backoff\": {\"kind\": \"list\", \"delays\": [3600, 0.05]}}')";
+    fixture.number(first_failure_is_held).await;
+    until("the first failures", async || fixture.number("SELECT count(*) FROM vtq.q_attempts").await == 10)
+        .await;
+    send(&fixture, "true", 1).await;
+    until("a success", async || fixture.archived().await == 1).await;
+
+    fixture.number("SELECT count(vtq.run_now('q', msg_id)) FROM vtq.q").await;
+    until("all to be dead", async || fixture.dead().await == 10).await;
+
+    assert_eq!(openings(&worker.events), 0);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retry_that_is_suspended_closes_the_breaker() {
     let fixture = Fixture::new(quick().max_attempts(100)).await;
     let is_up = Arc::new(AtomicBool::new(false));

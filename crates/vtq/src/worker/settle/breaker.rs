@@ -25,9 +25,12 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
         }
         // The handler had committed its success before it returned this.
         _ if shared.deliveries().is_settled(ended.queue, ended.lease) => on_success(shared, ended.queue),
-        Outcome::Failed(failure) if ended.attempt == 1 && !ended.is_late && !failure.is_permanent() => {
-            if let Some(began) = Instant::now().checked_sub(ended.ran) {
-                lock(&shared.queues[ended.queue].breaker).failed_first(began);
+        Outcome::Failed(failure) if !ended.is_late && !failure.is_permanent() => {
+            let (mut breaker, now) = (lock(&shared.queues[ended.queue].breaker), Instant::now());
+            if breaker.counts(ended.attempt, now)
+                && let Some(began) = now.checked_sub(ended.ran)
+            {
+                breaker.count_failure(ended.lease.id, began);
             }
         }
         _ => {}
@@ -36,7 +39,10 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
 
 /// Reports a success to the breaker, which closes it.
 fn on_success(shared: &Shared, queue: usize) {
-    if shared.queues[queue].close_breaker(&shared.events) {
+    let served = &shared.queues[queue];
+    let open_for = lock(&served.breaker).succeeds(Instant::now());
+    if let Some(after) = open_for {
+        shared.events.emit(WorkerEvent::QueueGoesOn { queue: served.name.clone(), after });
         shared.wake_for(queue, News::BeforePosition);
     }
 }
@@ -70,7 +76,7 @@ pub(super) fn on_recorded(shared: &Shared, ended: &Ended, due_again: Option<Date
     if is_inconclusive && breaker().inconclusive(Instant::now()) {
         shared.wake_for(ended.queue, News::Unblocked);
     }
-    if let Some(due_again) = due_again.filter(|_| ended.attempt == 1) {
+    if let Some(due_again) = due_again.filter(|_| breaker().counts(ended.attempt, Instant::now())) {
         breaker().retry_is_due(due_again);
     }
 }

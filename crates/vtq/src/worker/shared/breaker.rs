@@ -5,14 +5,20 @@
 //! every waiting message has been tried: nothing has succeeded, ten messages have failed their first attempt, and a
 //! message fails that became due no earlier than their first retry. Messages are read in order of their due time, so
 //! all earlier messages have run by then.
+//!
+//! A service can recover briefly and fail again. Every waiting message has then had its first attempt, so failed
+//! retries count too for a while after a success has closed the breaker.
 
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
 
-/// How many messages must have failed their first attempt. Retries do not count, so a few messages that keep failing
-/// never open the breaker.
-const MIN_FIRST_FAILURES: u32 = 10;
+use crate::message::MessageId;
+
+/// How many different messages must have failed, so that a few messages that keep failing never open the breaker.
+const MIN_FAILED_MESSAGES: usize = 10;
+/// How long failed retries count after a success has closed the breaker. Otherwise only first attempts count.
+const RELAPSE_WINDOW: Duration = Duration::from_secs(600);
 /// The time between two probes, for a queue with one worker.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// With several workers, `PROBE_INTERVAL` is multiplied by their number, up to this factor. It is limited because a
@@ -27,8 +33,10 @@ pub(crate) const OVERDUE_AFTER: Duration = MAX_DELAY.saturating_sub(Duration::fr
 #[derive(Debug, Default)]
 pub(crate) struct Breaker {
     last_success: Option<Instant>,
-    /// How many messages have failed for the first time.
-    first_failures: u32,
+    /// When a success last closed the breaker.
+    recovered_at: Option<Instant>,
+    /// The messages whose failures count, up to `MIN_FAILED_MESSAGES`.
+    failed_ids: Vec<MessageId>,
     /// When the first of them was due again, by the database's clock.
     due_again: Option<DateTime<Utc>>,
     open: Option<Open>,
@@ -59,7 +67,7 @@ impl Breaker {
     /// failure opens the breaker.
     pub(crate) fn fails(&mut self, due: DateTime<Utc>, now: Instant) -> bool {
         let have_all_run = self.due_again.is_some_and(|again| due >= again);
-        let opens = self.open.is_none() && self.first_failures >= MIN_FIRST_FAILURES && have_all_run;
+        let opens = self.open.is_none() && self.failed_ids.len() >= MIN_FAILED_MESSAGES && have_all_run;
         if opens {
             self.open(now, now + PROBE_INTERVAL);
         }
@@ -71,20 +79,34 @@ impl Breaker {
         self.open = Some(Open { since: now, next_probe, is_newest_next: false, may_have_overdue: true });
     }
 
-    /// Counts a failed first attempt that started at `began`. If another attempt has succeeded since then, the message
-    /// itself is at fault, and the failure is not counted.
-    pub(crate) fn failed_first(&mut self, began: Instant) {
-        if self.last_success.is_none_or(|success| began > success) {
-            self.first_failures = self.first_failures.saturating_add(1);
+    /// Returns whether a failure of the attempt with this number counts toward opening the breaker.
+    pub(crate) fn counts(&self, attempt: i32, now: Instant) -> bool {
+        attempt == 1 || self.recovered_at.is_some_and(|recovered| now < recovered + RELAPSE_WINDOW)
+    }
+
+    /// Counts a message whose failed attempt started at `began`. If another attempt has succeeded since then, the
+    /// message itself is at fault, and is not counted.
+    pub(crate) fn count_failure(&mut self, id: MessageId, began: Instant) {
+        let is_needed = self.failed_ids.len() < MIN_FAILED_MESSAGES && !self.failed_ids.contains(&id);
+        if is_needed && self.last_success.is_none_or(|success| began > success) {
+            self.failed_ids.push(id);
         }
     }
 
-    /// Remembers the earliest retry time of the messages that failed their first attempt.
+    /// Remembers the earliest retry time of the messages whose failures count.
     pub(crate) fn retry_is_due(&mut self, due_again: DateTime<Utc>) {
         self.due_again = Some(self.due_again.map_or(due_again, |earliest| earliest.min(due_again)));
     }
 
-    /// Closes the breaker and forgets earlier failures. Returns how long it was open, if it was.
+    /// Handles a success, which closes the breaker. Returns how long it was open, if it was.
+    pub(crate) fn succeeds(&mut self, now: Instant) -> Option<Duration> {
+        let recovered_at = if self.is_open() { Some(now) } else { self.recovered_at };
+        let open_for = self.reset(now);
+        self.recovered_at = recovered_at;
+        open_for
+    }
+
+    /// Closes the breaker, and forgets earlier failures and outages. Returns how long it was open, if it was.
     pub(crate) fn reset(&mut self, now: Instant) -> Option<Duration> {
         let before = std::mem::replace(self, Self { last_success: Some(now), ..Self::default() });
         before.open.map(|open| now - open.since)
@@ -149,7 +171,7 @@ mod tests {
         let mut breaker = Breaker::default();
         for index in 0..first_failures {
             assert!(!breaker.fails(at(0), Instant::now()));
-            breaker.failed_first(Instant::now());
+            breaker.count_failure(MessageId::from(index), Instant::now());
             breaker.retry_is_due(at(5 + index % 2));
         }
         breaker
@@ -199,10 +221,10 @@ mod tests {
     fn ignores_failures_that_overlap_a_success() {
         let mut breaker = Breaker::default();
         let began = Instant::now();
-        breaker.reset(began + Duration::from_millis(1));
+        breaker.succeeds(began + Duration::from_millis(1));
 
-        for _ in 0..100 {
-            breaker.failed_first(began);
+        for id in 0..100 {
+            breaker.count_failure(MessageId::from(id), began);
             breaker.retry_is_due(at(5));
         }
 
@@ -219,6 +241,38 @@ mod tests {
         assert_eq!((breaker.next_read(), breaker.permit(now)), (None, None));
         assert!(!breaker.fails(at(6), now));
         assert_eq!(breaker.reset(now), None);
+    }
+
+    #[test]
+    fn retries_count_only_for_ten_minutes_after_a_success_has_closed_it() {
+        let now = Instant::now();
+        let (mut never_open, mut emptied, mut recovered) = (after(10), opened(now), opened(now));
+
+        never_open.succeeds(now);
+        emptied.reset(now);
+        recovered.succeeds(now);
+        recovered.succeeds(now + 300 * SECOND);
+
+        assert!(never_open.counts(1, now) && !never_open.counts(2, now));
+        assert!(!emptied.counts(2, now));
+        assert!(recovered.counts(2, now + 599 * SECOND));
+        assert!(!recovered.counts(2, now + 600 * SECOND), "later successes do not extend the time");
+    }
+
+    #[test]
+    fn reopens_for_ten_different_messages_and_not_for_ten_failures() {
+        let now = Instant::now();
+        let mut breaker = opened(now);
+        breaker.succeeds(now);
+        breaker.retry_is_due(at(15));
+
+        for id in (0..9).cycle().take(100) {
+            breaker.count_failure(MessageId::from(id), now + SECOND);
+            assert!(!breaker.fails(at(15), now + SECOND));
+        }
+        breaker.count_failure(MessageId::from(9), now + SECOND);
+
+        assert!(breaker.fails(at(15), now + SECOND));
     }
 
     #[test]

@@ -108,11 +108,10 @@ impl ServedQueue {
         settings.has_breaker && !settings.is_once && lock(&self.setting).has_breaker
     }
 
-    /// Resets the circuit breaker. If it was open, emits an event and returns `true`.
-    pub(crate) fn close_breaker(&self, events: &Events) -> bool {
-        let Some(after) = lock(&self.breaker).reset(Instant::now()) else { return false };
+    /// Resets the circuit breaker without a success. If it was open, emits an event.
+    pub(crate) fn close_breaker(&self, events: &Events) {
+        let Some(after) = lock(&self.breaker).reset(Instant::now()) else { return };
         events.emit(WorkerEvent::QueueGoesOn { queue: self.name.clone(), after });
-        true
     }
 
     /// Emits an event if the queue's pause differs from `before`.
