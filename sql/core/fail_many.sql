@@ -3,7 +3,7 @@
 
 -- vtq._fail_many: records a batch of failed, deferred or dead-lettered deliveries.
 --   queue        queue name
---   deliveries   an array of objects: msg_id, read_ct; `verb`: fail, defer, suspend or dead_letter; and that function's arguments:
+--   deliveries   an array of objects: msg_id, read_ct; `verb`: an action of vtq._end_deliveries; and its arguments:
 --                error, wait (in seconds), reason
 --   is_resting   ignored. Workers from before migration 8 still pass it
 --   holder       as in vtq.ack

@@ -86,9 +86,10 @@ BEGIN
         i := lease.place;
         due := at + waits[i];
         dead_reason := NULL;
-        IF lease.action = 'fail' THEN
+        IF lease.action IN ('fail', 'back_off') THEN
+            deadline := least(lease.expires_at, lease.retry_until);
             -- An explicit wait is never shortened.
-            IF due IS NULL THEN
+            IF due IS NULL OR lease.action = 'back_off' THEN
                 IF lease.policy IS DISTINCT FROM last_policy OR lease.attempt IS DISTINCT FROM last_attempt THEN
                     IF lease.policy IS DISTINCT FROM last_policy THEN
                         backoff := vtq._effective_backoff(setting.backoff, lease.policy);
@@ -99,14 +100,17 @@ BEGIN
                     shortest := vtq._backoff_delay(backoff, greatest(lease.attempt, 1), 0);
                     spread := vtq._backoff_delay(backoff, greatest(lease.attempt, 1), 1) - shortest;
                 END IF;
-                due := at + shortest + spread * random();
-                IF due >= least(lease.expires_at, lease.retry_until) AND backoff ->> 'on_deadline' = 'clamp' THEN
-                    due := coalesce(vtq._last_attempt_at(least(lease.expires_at, lease.retry_until), lease.enqueued_at, at), due);
+                due := greatest(due, at + shortest + spread * random());
+                IF due >= deadline AND lease.action = 'back_off' THEN
+                    -- The wait alone may still allow another attempt.
+                    due := at + waits[i];
+                ELSIF due >= deadline AND backoff ->> 'on_deadline' = 'clamp' THEN
+                    due := coalesce(vtq._last_attempt_at(deadline, lease.enqueued_at, at), due);
                 END IF;
             END IF;
             dead_reason := CASE
                 WHEN lease.attempt >= lease.max_attempts THEN 'attempts_exhausted'
-                WHEN due >= least(lease.expires_at, lease.retry_until) THEN 'expired'
+                WHEN due >= deadline THEN 'expired'
             END;
             attempt_outcomes[i] := vtq._failure_outcome(errors[i]);
         ELSIF lease.action IN ('defer', 'suspend') THEN

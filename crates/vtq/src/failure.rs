@@ -87,6 +87,8 @@ pub struct FailedStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Disposition {
     Retry(Option<Duration>),
+    /// Retry after the backoff, but no sooner than after this delay.
+    BackOff(Duration),
     /// Move the message to the dead letters.
     DeadLetter(Reason),
 }
@@ -161,6 +163,13 @@ impl Failure {
         self
     }
 
+    /// Retries the message after the longer of this delay and its backoff. Only a worker applies the backoff.
+    #[doc(hidden)]
+    pub fn retry_after_at_least(mut self, wait: Duration) -> Self {
+        (self.0.disposition, self.0.is_deferral) = (Disposition::BackOff(wait), false);
+        self
+    }
+
     /// Sets the error class, such as a type name. It is truncated to 200 characters.
     pub fn class(mut self, class: impl AsRef<str>) -> Self {
         self.0.error.class = Some(clean(class.as_ref()));
@@ -181,13 +190,14 @@ impl Failure {
 
     /// Returns whether the message is dead-lettered without a retry.
     pub fn is_permanent(&self) -> bool {
-        !matches!(self.0.disposition, Disposition::Retry(_))
+        matches!(self.0.disposition, Disposition::DeadLetter(_))
     }
 
     /// Returns the requested delay, if any.
     pub fn wait(&self) -> Option<Duration> {
         match self.0.disposition {
             Disposition::Retry(wait) => wait,
+            Disposition::BackOff(wait) => Some(wait),
             Disposition::DeadLetter(_) => None,
         }
     }
@@ -249,7 +259,7 @@ impl Failure {
     pub(crate) fn ending(&self) -> &'static str {
         match self.0.disposition {
             Disposition::DeadLetter(reason) => reason.outcome(),
-            Disposition::Retry(_) => self.0.error.outcome.unwrap_or("failed"),
+            Disposition::Retry(_) | Disposition::BackOff(_) => self.0.error.outcome.unwrap_or("failed"),
         }
     }
 
@@ -306,7 +316,7 @@ impl fmt::Display for Report {
             (Disposition::Retry(Some(wait)), ..) if self.is_deferral => {
                 write!(f, "deferred for {}", crate::duration::brief(wait))
             }
-            (Disposition::Retry(Some(wait)), ..) => {
+            (Disposition::Retry(Some(wait)) | Disposition::BackOff(wait), ..) => {
                 write!(f, "to be retried after {}", crate::duration::brief(wait))
             }
             (Disposition::Retry(None), Some(class), _) => write!(f, "class {class}"),

@@ -99,8 +99,8 @@ pub(crate) struct StartArgs {
     /// (ASCII JSON, {} if there are none). A member of a batch also has Vtq-Batch-Id.
     ///
     /// A 2xx response acknowledges the message. Statuses 400, 410 and 422 dead-letter it (see --final). After any other
-    /// status, or no response, the message is retried. Retry-After is honored up to 1 day. Redirects are not followed.
-    /// The first 4 KiB of an error response are stored with the attempt.
+    /// status, or no response, the message is retried after its backoff, or after a longer Retry-After of up to 1 day.
+    /// Redirects are not followed. The first 4 KiB of an error response are stored with the attempt.
     ///
     /// If the URL contains a secret, set VTQ_URL instead, because `ps` shows command lines.
     #[arg(long, group = "handler", env = "VTQ_URL", hide_env_values = true, value_name = "URL")]

@@ -85,7 +85,7 @@ impl Post {
         })
     }
 
-    /// Keeps last attempts for a receiver that may still be starting.
+    /// Pauses reads, and keeps last attempts, while the receiver may still be starting.
     pub(super) fn wait_for_receiver(self) -> Self {
         Self { waits_for_receiver: true, ..self }
     }
@@ -100,7 +100,7 @@ impl Post {
             Ok(headers) => headers,
             Err(error) => return RunResult::failed("headers", Failure::permanent(error.to_string())),
         };
-        let may_wait = self.waits_for_receiver && message.attempt >= context.max_attempts();
+        let is_last_attempt = message.attempt >= context.max_attempts();
         let body = Box::<str>::from(message.body).into_string();
         let request = self.client.post(self.url.clone()).headers(headers).body(body);
         let exchange = async {
@@ -121,39 +121,52 @@ impl Post {
             }
             // A receiver in the same container or pod is stopped together with the worker.
             Err(_) if self.shutdown.has_begun() => self.shutdown.release(),
-            // Earlier attempts fail as usual, so that their backoff and the circuit breaker apply.
-            Err(error) if is_refusal(&error) && self.outage.note_refusal(Instant::now()) && may_wait => {
-                self.release_after_refusal(context).await
+            Err(error) if self.may_be_starting(&error) => {
+                let warning = self.pause_reads();
+                let result = if is_last_attempt {
+                    self.release_after_refusal(context).await
+                } else {
+                    // Earlier attempts fail as usual, so that their backoff and the circuit breaker apply.
+                    self.no_answer(&error.without_url())
+                };
+                RunResult { warning: warning.map(|text| (events::NOT_STARTED, text)), ..result }
             }
             Err(error) => self.no_answer(&error.without_url()),
         }
     }
 
-    /// Each delivery uses a token of a rate limit, so the worker reads nothing while the receiver may be starting.
-    /// It holds no lease meanwhile: other workers can take the messages, and a pause or an expiry still applies.
-    async fn resume_reads_when_listening(self, reason: String) {
+    fn may_be_starting(&self, error: &reqwest::Error) -> bool {
+        self.waits_for_receiver && is_refusal(error) && self.outage.note_refusal(Instant::now())
+    }
+
+    fn refusal(&self) -> String {
+        format!("{} refuses connections", self.origin())
+    }
+
+    /// Pauses the worker's reads until the receiver listens. Returns a warning once for each outage.
+    ///
+    /// Each delivery uses an attempt and a token of a rate limit. The worker holds no lease meanwhile: other workers can
+    /// take the messages, and a pause or an expiry still applies.
+    fn pause_reads(&self) -> Option<String> {
+        self.availability.set_error(&self.refusal(), Instant::now());
+        if !self.availability.set_reads_paused(true) {
+            tokio::spawn(self.clone().resume_reads_when_listening());
+        }
+        self.outage.needs_warning().then(|| format!("{}; jobs wait for up to a minute", self.refusal()))
+    }
+
+    async fn resume_reads_when_listening(self) {
         while probe::is_refused(&self.url).await && self.outage.note_refusal(Instant::now()) {
-            self.availability.set_error(&reason, Instant::now());
+            self.availability.set_error(&self.refusal(), Instant::now());
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
         self.availability.set_reads_paused(false);
     }
 
     async fn release_after_refusal(&self, context: &Context) -> RunResult {
-        let reason = format!("{} refuses connections", self.origin());
-        let is_first = self.outage.needs_warning();
-        self.availability.set_error(&reason, Instant::now());
-        if !self.availability.set_reads_paused(true) {
-            tokio::spawn(self.clone().resume_reads_when_listening(reason.clone()));
-        }
         context.excuse(REFUSAL_PAUSE);
         let _ = tokio::time::timeout(REFUSAL_PAUSE, self.shutdown.begun()).await;
-        let warning = is_first
-            .then(|| (events::NOT_STARTED, format!("{reason}; last attempts wait for up to a minute")));
-        RunResult {
-            warning,
-            ..RunResult::other("cannot connect", Outcome::Released { reason: Some(reason) })
-        }
+        RunResult::other("cannot connect", Outcome::Released { reason: Some(self.refusal()) })
     }
 
     /// Builds the failure for a request without a response. The causes reveal no more of the URL than the host.

@@ -156,6 +156,19 @@ async fn retry_after_is_honored_in_both_forms() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn retry_after_does_not_shorten_the_backoff() {
+    let world = World::with_options(r#"{"backoff": {"kind": "fixed", "base": 1000}}"#).await;
+    let date = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(300));
+    let seconds = world.send(&quoted("429 Slow Down\nRetry-After: 1")).await;
+    let dated = world.send(&quoted(&format!("503 Busy\nRetry-After: {date}"))).await;
+
+    world.once(&["--url", &echo().url()]).await;
+
+    world.assert_due(seconds, 790, 1150).await;
+    world.assert_due(dated, 790, 1150).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn redirect_is_not_followed() {
     let world = World::new().await;
     let elsewhere = echo();

@@ -247,6 +247,10 @@ pub(crate) enum Settlement<'a> {
         #[serde(skip_serializing_if = "<[_]>::is_empty")]
         reopen: &'a [String],
     },
+    BackOff {
+        error: &'a Record,
+        wait: f64,
+    },
     DeadLetter {
         error: &'a Record,
         reason: &'static str,
@@ -274,6 +278,7 @@ impl<'a> Settlement<'a> {
             Disposition::Retry(wait) => {
                 Self::Fail { error, wait: wait.as_ref().map(Duration::as_secs_f64), reopen }
             }
+            Disposition::BackOff(wait) => Self::BackOff { error, wait: wait.as_secs_f64() },
             Disposition::DeadLetter(reason) => {
                 Self::DeadLetter { error, reason: reason.as_str(), step: failure.0.step.as_deref(), reopen }
             }
@@ -283,6 +288,7 @@ impl<'a> Settlement<'a> {
     pub(crate) fn names_step(&self) -> bool {
         match self {
             Self::Suspend(_) | Self::DeadLetter { step: Some(_), .. } => true,
+            Self::BackOff { .. } => false,
             Self::Fail { reopen, .. } | Self::DeadLetter { reopen, .. } | Self::Defer { reopen, .. } => {
                 !reopen.is_empty()
             }

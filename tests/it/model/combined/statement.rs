@@ -358,6 +358,10 @@ impl Statement {
     fn fail_many_sql(&self, outcome: Outcome) -> String {
         let deliveries = self.targets.iter().enumerate().map(|(index, (Id(_, id), read_ct))| {
             let action = match outcome.at(index) {
+                // An hour is longer than the backoff, so both verbs have the same effect.
+                Outcome::Fail(delay) if delay > 0 && id % 2 == 0 => {
+                    format!(r#""back_off", "error": "error", "wait": {}"#, delay * 3600)
+                }
                 Outcome::Fail(delay) => format!(r#""fail", "error": "error", "wait": {}"#, delay * 3600),
                 Outcome::Defer(delay) => format!(r#""defer", "wait": {}"#, delay * 3600),
                 _ => r#""dead_letter", "reason": "permanent_failure""#.to_owned(),

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long a receiver may refuse connections before that uses a message's last attempt.
+/// How long a receiver may refuse connections before the worker reads again, and uses last attempts.
 const START_LIMIT: Duration = Duration::from_secs(60);
 /// After this long without a refusal, the receiver may have been available. The next refusal begins another outage.
 const GAP: Duration = Duration::from_secs(10);

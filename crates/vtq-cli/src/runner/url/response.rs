@@ -81,7 +81,8 @@ impl HttpResponse {
         };
         let failure = match retry_after {
             _ if finals.has(number) => failure.into_permanent(),
-            Some(wait) => failure.retry_after(wait),
+            // A receiver cannot know the backoff, and a short delay would use up all attempts within seconds.
+            Some(wait) => failure.retry_after_at_least(wait),
             None => failure,
         };
         let class = format!("HTTP {number}");

@@ -9,7 +9,7 @@ use reqwest::header::{DATE, HeaderMap, HeaderName, RETRY_AFTER};
 const LONGEST: Duration = Duration::from_secs(86_400);
 
 /// Parses the header, which contains seconds or a date. An invalid value is ignored. So are zero and past dates, which
-/// would use up all attempts within a second.
+/// ask for no delay.
 pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let wait = match seconds(headers.get(RETRY_AFTER)?.to_str().ok()?.trim()) {
         Some(wait) => wait,

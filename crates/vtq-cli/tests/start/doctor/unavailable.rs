@@ -1,9 +1,9 @@
 //! A handler that cannot be started or reached makes its queue fail, until it works.
 
-use std::fs;
+use std::{fs, io};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, TcpStream};
 
 use super::Site;
 
@@ -23,6 +23,14 @@ async fn fails_until_repaired(site: &Site, handler: &[&str], error: &str, repair
     site.until("SELECT count(*) = 1 FROM vtq.q_archive").await;
     site.until("SELECT state = 'healthy' FROM vtq.health('q')").await;
     site.gone(&finding).await;
+}
+
+/// Answers a request with a success. Fails for an empty connection, with which a worker tests the port.
+async fn answer(mut stream: TcpStream) -> io::Result<()> {
+    stream.read_u8().await?;
+    stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").await?;
+    stream.read_to_end(&mut Vec::new()).await?;
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,16 +59,33 @@ async fn receiver_that_starts_late_is_reported_and_gets_a_job_with_one_attempt()
     let receive = async {
         site.until("SELECT read_ct = 1 AND vt <= now() FROM vtq.q").await;
         let listener = socket.listen(2).unwrap();
-        let mut stream = listener.accept().await.unwrap().0;
-        while stream.read_u8().await.is_err() {
-            stream = listener.accept().await.unwrap().0;
-        }
-        stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").await.unwrap();
-        stream.read_to_end(&mut Vec::new()).await.unwrap();
+        while answer(listener.accept().await.unwrap().0).await.is_err() {}
     };
 
     fails_until_repaired(&site, &["--url", &url], "refuses connections", receive).await;
     assert_eq!(site.world.count("vtq.q_archive WHERE read_ct = 2").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn receiver_that_starts_late_costs_no_rate_limit_with_the_default_attempts() {
+    let site = Site::new(r#"{"rate": {"limit": 30, "interval": "1 hour"}}"#).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}/", socket.local_addr().unwrap());
+    site.sql("SELECT vtq.send('q', '1') FROM generate_series(1, 30)").await;
+    let _worker = site.world.start(&["--url", &url]);
+    site.until("SELECT unavailable_handlers ? 'q' FROM vtq._worker").await;
+
+    let refused = site.world.count("vtq.q WHERE read_ct > 0").await;
+    let listener = socket.listen(64).unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(answer(stream));
+        }
+    });
+
+    assert!(refused <= 10, "{refused} of 30 messages were read");
+    site.until("SELECT count(*) >= 20 FROM vtq.q_archive").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
