@@ -7,8 +7,8 @@
 --   trial    retry this many, 0 to 100, one at a time. The redrive stops at the first failure, and otherwise waits for
 --            vtq.redrive_continue. Null: no trial
 --   rate, per   at most rate messages per this duration; a null rate is unlimited
---   max_failures   stop when this many of the last 50 outcomes are failures, 1 to 50. At most 200 retried messages then
---            wait for an outcome at a time. Null: outcomes are ignored
+--   max_failures   stop when this many of 50 consecutively retried messages are dead letters again, 1 to 50. At most 200
+--            then wait for their first attempt to end; see sql/admin/redrive_outcomes.sql. Null: outcomes are ignored
 --   max_messages   retry at most this many, including the trial; null: all
 --   patch, message, to_queue, delay, act   as in vtq.redrive_with. to_queue excludes trial and max_failures
 --   can_undo   false keeps no copies for vtq.undo, except of changed payloads
@@ -111,16 +111,18 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     old vtq._paced_redrive := vtq._lock_paced_redrive(queue);
-    new vtq._paced_redrive := old;
+    new vtq._paced_redrive;
     now timestamptz := clock_timestamp();
+    judged record;
 BEGIN
-    IF old.state IS NULL OR old.state = 'finished' THEN
+    IF old.state IS NULL OR (old.state = 'finished' AND old.pending_ids = '{}') THEN
         RETURN old.state;
     END IF;
-    new := vtq._count_redrive_outcomes(new);
+    judged := vtq._judge_redrive(old, now);
+    new := judged.redrive;
     IF new.state IN ('trial', 'running') AND new.starts_at <= now THEN
         BEGIN
-            new := vtq._send_redrive_batch(new, now);
+            new := vtq._send_redrive_batch_v2(new, now, judged.room, judged.may_end);
         EXCEPTION
             -- Another attempt or another role can succeed after these errors.
             WHEN transaction_rollback OR lock_not_available OR insufficient_privilege OR insufficient_resources THEN
@@ -233,7 +235,7 @@ COMMENT ON FUNCTION vtq.redrive_continue(text, bigint, interval, integer, interv
 --            running, stopped or finished · stop_reason: requested, trial_failed, too_many_failures, or error with its text
 --            in error · cause: the row of vtq.dlq_causes at the start, without error_message, if the filter names a
 --            cause · total_ct: how many it is to retry · sent_ct: how many it has retried, including trial_ids · done_ct,
---            failed_ct, pending_ct: their outcomes, in a trial or with max_failures · taken_ct: how many it skipped, as in
+--            failed_ct, pending_ct: their final outcomes, in a trial or with max_failures · taken_ct: how many it skipped, as in
 --            vtq.redrive_taken · starts_at: when it starts or continues · changed_at: its last progress ·
 --            is_advancing: it is in progress, and a session has advanced it within 30 seconds
 --   raises   VT001, 22023
@@ -362,76 +364,12 @@ BEGIN
 END;
 $$;
 
--- vtq._count_redrive_outcomes: counts the outcomes of the pending messages, and stops the redrive if too many have failed.
---   returns  the changed row
--- A message that was cancelled or superseded counts as neither done nor failed.
-CREATE OR REPLACE FUNCTION vtq._count_redrive_outcomes(redrive vtq._paced_redrive)
-RETURNS vtq._paced_redrive
-LANGUAGE plpgsql
-STABLE
-SET search_path = pg_catalog
-AS $$
-DECLARE
-    pending_ids CONSTANT bigint[] := redrive.pending_ids;
-    one record;
-    has_failed boolean;
-BEGIN
-    redrive.pending_ids := '{}';
-    FOR one IN
-        SELECT o.msg_id, o.outcome FROM vtq._retry_outcomes(redrive.queue, pending_ids) AS o WHERE pending_ids <> '{}'
-    LOOP
-        IF one.outcome IN ('waiting', 'running') THEN
-            redrive.pending_ids := redrive.pending_ids || one.msg_id;
-            CONTINUE;
-        END IF;
-        has_failed := one.outcome IN ('failed', 'dead');
-        redrive.done_ct := redrive.done_ct + (one.outcome = 'done')::integer;
-        redrive.failed_ct := redrive.failed_ct + has_failed::integer;
-        redrive.recent_failures := (has_failed || redrive.recent_failures)[1:50];
-        IF has_failed AND one.msg_id = ANY (redrive.trial_ids) THEN
-            redrive.state := 'stopped';
-            redrive.stop_reason := 'trial_failed';
-        ELSIF redrive.state = 'running' AND cardinality(array_positions(redrive.recent_failures, true)) >= redrive.max_failures THEN
-            redrive.state := 'stopped';
-            redrive.stop_reason := 'too_many_failures';
-        END IF;
-    END LOOP;
-    RETURN redrive;
-END;
-$$;
-
--- vtq._retry_outcomes: vtq.outcomes for retried dead letters.
--- A suspended job counts as done: it has got past its failure, and may wait for days. A failed try of a step counts
--- as a failure.
-CREATE OR REPLACE FUNCTION vtq._retry_outcomes(queue text, msg_ids bigint[])
-RETURNS TABLE (msg_id bigint, outcome text, took interval, error_class text, error_message text)
-LANGUAGE plpgsql
-STABLE
-SET search_path = pg_catalog
-AS $$
-BEGIN
-    RETURN QUERY
-    SELECT o.msg_id,
-        CASE
-            WHEN t.error IS NOT NULL THEN 'failed'
-            WHEN o.outcome = 'waiting' AND w.wait_reason = 'suspended' THEN 'done'
-            ELSE o.outcome
-        END,
-        o.took, coalesce(t.error ->> 'class', o.error_class), coalesce(t.error ->> 'message', o.error_message)
-    FROM vtq.outcomes(queue, msg_ids) WITH ORDINALITY AS o
-    LEFT JOIN vtq.wait_reasons(queue, msg_ids) AS w ON w.msg_id = o.msg_id
-    CROSS JOIN LATERAL (
-        SELECT CASE WHEN w.step_kind = 'failure' THEN (SELECT f.error FROM vtq._last_failed_try(queue, o.msg_id) AS f) END
-    ) AS t (error)
-    ORDER BY o.ordinality;
-END;
-$$;
-
--- vtq._send_redrive_batch: retries as many dead letters as the trial, the rate and the limits of a redrive allow now.
+-- vtq._send_redrive_batch_v2: retries as many dead letters as the trial, the rate and the limits of a redrive allow now.
+--   room, may_end   from vtq._judge_redrive
 --   returns  the changed row
 --   writes, raises   as vtq.redrive_with
 -- The rate is a token bucket that starts with one message and has room for one second's worth.
-CREATE OR REPLACE FUNCTION vtq._send_redrive_batch(redrive vtq._paced_redrive, now timestamptz)
+CREATE OR REPLACE FUNCTION vtq._send_redrive_batch_v2(redrive vtq._paced_redrive, now timestamptz, room integer, may_end boolean)
 RETURNS vtq._paced_redrive
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -441,10 +379,7 @@ DECLARE
     left_ct CONSTANT bigint := CASE WHEN is_trial THEN redrive.trial ELSE redrive.total_ct END - redrive.sent_ct;
     spacing CONSTANT numeric := CASE WHEN NOT is_trial THEN extract(epoch FROM redrive.per) / redrive.rate END;
     next_at CONSTANT timestamptz := greatest(coalesce(redrive.next_at, now), now - make_interval(secs => greatest(1 - spacing, 0)));
-    max_pending CONSTANT integer := CASE WHEN is_trial THEN 1 WHEN redrive.max_failures IS NOT NULL THEN 200 END;
-    qty CONSTANT bigint := least(
-        left_ct, 1000, max_pending - cardinality(redrive.pending_ids), floor(extract(epoch FROM now - next_at) / spacing) + 1
-    );
+    qty CONSTANT bigint := least(left_ct, 1000, room, floor(extract(epoch FROM now - next_at) / spacing) + 1);
     act CONSTANT bigint := vtq._redrive_operation(redrive.act, vtq._new_operation_id());
     batch record;
     is_exhausted boolean := left_ct <= 0;
@@ -463,11 +398,12 @@ BEGIN
         IF is_trial THEN
             redrive.trial_ids := redrive.trial_ids || batch.msg_ids;
         END IF;
-        IF max_pending IS NOT NULL THEN
+        IF room IS NOT NULL THEN
             redrive.pending_ids := redrive.pending_ids || batch.msg_ids;
+            redrive.recent_failures := redrive.recent_failures || array_fill(NULL::boolean, ARRAY[cardinality(batch.msg_ids)]);
         END IF;
     END IF;
-    IF is_exhausted AND redrive.pending_ids = '{}' THEN
+    IF is_exhausted AND may_end THEN
         redrive.state := CASE WHEN is_trial AND left_ct = 0 AND redrive.sent_ct < redrive.total_ct THEN 'tried' ELSE 'finished' END;
     END IF;
     RETURN redrive;

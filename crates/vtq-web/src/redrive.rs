@@ -18,7 +18,7 @@ use crate::words::pluralize;
 
 /// The number of dead letters in a trial.
 const TRIAL: u16 = 5;
-/// A redrive stops when this many of the last 50 outcomes are failures.
+/// A redrive stops when this many of 50 consecutively retried messages are dead letters again.
 const MAX_FAILURES: u16 = 5;
 /// The delay before the rest is retried, during which the user can cancel.
 const COUNTDOWN: Duration = Duration::from_secs(10);
@@ -93,6 +93,8 @@ pub(crate) struct Redrive {
     pub(crate) status: RedriveStatus,
     pub(crate) phase: Phase,
     pub(crate) tried: Vec<Tried>,
+    /// A message that has failed since it was retried.
+    pub(crate) failure: Option<MessageOutcome>,
 }
 
 /// The phase of a redrive.
@@ -154,7 +156,8 @@ impl Redrive {
         }
         let outcomes = queue.retry_outcomes(&status.trial_ids).await?;
         let tried = outcomes.into_iter().map(|outcome| Tried { id: outcome.id, outcome }).collect();
-        Ok(Some(Self { status, phase, tried }))
+        let failure = queue.redrive_failure().await?;
+        Ok(Some(Self { status, phase, tried, failure }))
     }
 
     /// The cause at the start of the redrive. One that the CLI started may have none.

@@ -66,6 +66,25 @@ async fn any_replica_shows_stops_and_continues_a_redrive() {
 }
 
 #[tokio::test]
+async fn page_of_a_redrive_shows_the_new_error() {
+    let site = Site::new().await;
+    site.die("1", "bank is down").await;
+    site.run(
+        r#"SELECT vtq.set_queue('shop', '{"max_attempts": 2}');
+        SELECT vtq.redrive_start('shop', jsonb_build_object('cause', cause), max_failures => 1) FROM vtq.dlq_causes('shop')"#,
+    )
+    .await;
+    let fail = "SELECT vtq.redrive_step('shop');
+        SELECT vtq.fail('shop', msg_id, read_ct, 'account is closed', '0') FROM vtq.read('shop');
+        SELECT vtq.redrive_step('shop')";
+
+    site.run(fail).await;
+    site.shows(PAGE, "has attempts left after a failure with a different error: “account is closed”").await;
+    site.run(fail).await;
+    site.shows(PAGE, "is a dead letter again with a different error: “account is closed”").await;
+}
+
+#[tokio::test]
 async fn restarted_replica_continues_a_redrive_without_a_request_and_shows_current_counts() {
     let mut site = Site::with(|page| page).await;
     site.start_slow_redrive(true).await;

@@ -16,9 +16,10 @@ pub(crate) struct PaceArgs {
     /// Limit the rate of retries, such as 50/s or 100/1m
     #[arg(long, value_name = "N/DURATION", value_parser = pace)]
     pub(crate) rate: Option<Pace>,
-    /// Stop when N of the last 50 retried messages have failed again, 1 to 50
+    /// Stop when N of 50 retried messages in a row are dead letters again, 1 to 50
     ///
-    /// The command then waits for the outcomes, so a worker must be running.
+    /// The command then waits for the outcomes, so a worker must be running. A failed attempt does not count if a later
+    /// one succeeds.
     #[arg(long, value_name = "N", value_parser = whole::<u16>(1, 50), allow_negative_numbers = true)]
     pub(crate) max_failures: Option<u16>,
 }

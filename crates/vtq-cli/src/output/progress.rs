@@ -34,6 +34,11 @@ impl Progress {
         self.0.inc(number);
     }
 
+    /// Hides the bar while `print` writes to the terminal.
+    pub(crate) fn suspend(&self, print: impl FnOnce()) {
+        self.0.suspend(print);
+    }
+
     /// Clears the bar before results are printed.
     pub(crate) fn finish(self) {
         self.0.finish_and_clear();

@@ -58,10 +58,12 @@ async fn retry_stops_after_too_many_failures() {
     let running = cli.command(&words).spawn().unwrap();
     wait_for(&cli, "SELECT count(*) > 0 FROM vtq.orders").await;
 
-    cli.sql("SELECT vtq.dead_letter('orders', msg_id, read_ct, 'permanent_failure') FROM vtq.read('orders')")
+    cli.sql("SELECT vtq.dead_letter('orders', msg_id, read_ct, error => 'quota exceeded') FROM vtq.read('orders')")
         .await;
 
     let ended = running.wait_with_output().unwrap();
     assert_eq!(ended.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&ended.stderr).contains("stopped after too many failures"));
+    let remarks = String::from_utf8_lossy(&ended.stderr);
+    assert!(remarks.contains("stopped after too many failures"), "{remarks}");
+    assert!(remarks.contains("orders/1 was dead-lettered again: quota exceeded"), "{remarks}");
 }

@@ -11,6 +11,7 @@ use tokio_postgres::Row;
 
 use crate::admin::causes::Cause;
 use crate::admin::filter::RedriveFilter;
+use crate::admin::history::MessageOutcome;
 use crate::admin::query::{FromRow, Query};
 use crate::admin::redrive::RedriveOptions;
 use crate::admin::undo::Undo;
@@ -51,8 +52,8 @@ impl RedrivePace {
         self
     }
 
-    /// Stops when this many (1 to 50) of the last 50 outcomes are failures. At most 200 retried messages then wait for
-    /// an outcome at a time.
+    /// Stops when this many (1 to 50) of 50 consecutively retried messages are dead letters again. While that many have
+    /// failed an attempt, the redrive waits for their outcomes. At most 200 messages wait for their first attempt to end.
     #[must_use]
     pub fn max_failures(mut self, number: u16) -> Self {
         self.max_failures = Some(number);
@@ -191,7 +192,7 @@ pub struct RedriveStatus {
     /// The number that completed. Outcomes are counted in a trial, and with `max_failures`.
     #[serde(alias = "done_ct")]
     pub done: u64,
-    /// The number that failed again.
+    /// The number that are dead letters again, or have failed an attempt in the trial.
     #[serde(alias = "failed_ct")]
     pub failed: u64,
     /// The number whose outcome is awaited.
@@ -399,6 +400,15 @@ impl Queue {
     /// `vtq.redrive_status`
     pub async fn redrive_status(&self) -> Result<Option<RedriveStatus>> {
         Ok(RedriveStatus::of_parts(self.redrive_parts().await?.into_iter().map(|(_, part)| part)))
+    }
+
+    /// Returns a message of the latest paced redrive that has failed since it was retried.
+    #[doc(hidden)]
+    pub async fn redrive_failure(&self) -> Result<Option<MessageOutcome>> {
+        let params: Params<'_> = &[&self.name.as_str()];
+        let query = self.query("show the redrive of", "SELECT * FROM vtq._redrive_failure($1)", params);
+        let found = self.vtq.on_all(|shard| query.on::<Option<MessageOutcome>>(shard)).await?;
+        Ok(found.into_iter().flatten().next())
     }
 
     /// Returns the shards that have a redrive, in order, each with its part.

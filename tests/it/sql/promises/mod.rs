@@ -15,6 +15,8 @@ mod bulk;
 #[cfg(feature = "all-tests")]
 mod causes;
 #[cfg(feature = "all-tests")]
+mod causes_of_real_errors;
+#[cfg(feature = "all-tests")]
 mod combined;
 mod compact;
 #[cfg(feature = "all-tests")]
@@ -96,6 +98,8 @@ mod races;
 #[cfg(feature = "all-tests")]
 mod read;
 mod redrive;
+#[cfg(feature = "all-tests")]
+mod redrive_outcomes;
 #[cfg(feature = "all-tests")]
 mod rejected_rows;
 #[cfg(feature = "all-tests")]

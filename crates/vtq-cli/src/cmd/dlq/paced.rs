@@ -1,20 +1,24 @@
 //! `vtq dlq status`, `vtq dlq stop` and `vtq dlq continue`, and the loop that advances a paced redrive.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 use vtq::Queue;
-use vtq::admin::{RedriveState, RedriveStatus, RedriveStopReason};
+use vtq::admin::{Became, RedriveState, RedriveStatus, RedriveStopReason};
 
 use crate::args::Global;
 use crate::args::redrive::{ContinueArgs, StatusArgs, StopArgs};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Cell, Output, Table, brief, clean, letters, print_error};
+use crate::output::{
+    Cell, Output, Progress, Table, brief, clean, error_line, letters, print_error, truncate,
+};
 use crate::support::bulk::{BATCH, print_summary};
 
 /// The pause between steps, so that a high rate is not one transaction for each message.
 const STEP: Duration = Duration::from_millis(100);
+/// After this long without progress, the command says which failure it waits for.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) async fn status(global: &Global, output: Output, args: &StatusArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
@@ -96,12 +100,7 @@ pub(super) async fn resume(
     let before = queue.redrive_status().await?.map_or(0, |redrive| redrive.sent);
     queue.redrive_continue(args.pace.pace(), args.start_in.unwrap_or_default()).await?;
     let (bar, mut sent) = (output.progress("retried", None), before);
-    let last = follow(&queue, interrupt, async |redrive| {
-        bar.add(redrive.sent.saturating_sub(sent));
-        sent = redrive.sent;
-        Ok(())
-    })
-    .await?;
+    let last = follow_with_progress(output, &queue, &bar, &mut sent, interrupt).await?;
     bar.finish();
     let number = last.sent.saturating_sub(before);
     let document = json!({"queue": args.queue.as_str(), "sent_back": number, "key_taken": last.taken});
@@ -131,6 +130,50 @@ pub(super) fn report_stop(output: Output, redrive: &RedriveStatus, interrupt: &I
     }
     output.remark(&text);
     Some(Exit::Nothing)
+}
+
+/// Like [`follow`], and shows the progress and the new failures. `sent` follows the number of retried messages.
+pub(super) async fn follow_with_progress(
+    output: Output,
+    queue: &Queue,
+    bar: &Progress,
+    sent: &mut u64,
+    interrupt: &Interrupt,
+) -> anyhow::Result<RedriveStatus> {
+    let (mut changed_at, mut explain_at) = (None, None);
+    follow(queue, interrupt, async |redrive| {
+        bar.add(redrive.sent.saturating_sub(*sent));
+        *sent = redrive.sent;
+        if changed_at.replace(redrive.changed_at) != Some(redrive.changed_at) {
+            explain_at = Some(Instant::now() + EXPLAIN_AFTER);
+        }
+        let is_waiting = explain_at.take_if(|at| Instant::now() > *at).is_some();
+        if (is_waiting || !redrive.is_in_progress())
+            && let Some(text) = describe_failure(queue, redrive).await
+        {
+            bar.suspend(|| output.remark(&text));
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Describes a message that has failed since it was retried, and what the redrive waits for.
+async fn describe_failure(queue: &Queue, redrive: &RedriveStatus) -> Option<String> {
+    // The redrive does not depend on this remark, so an error must not end the command.
+    let failure = queue.redrive_failure().await.ok()??;
+    let what = match failure.became {
+        Became::Dead => "was dead-lettered again",
+        _ => "failed again, and has attempts left",
+    };
+    let mut text = format!("{}/{} {what}", queue.name(), failure.id);
+    if let Some(error) = error_line(&[&failure.error_class, &failure.error_message]) {
+        text = format!("{text}: {}", clean(&truncate(&error)));
+    }
+    if redrive.is_in_progress() && redrive.pending > 0 {
+        text = format!("waiting for the outcomes of {}; {text}", letters(redrive.pending));
+    }
+    Some(text)
 }
 
 /// Advances the queue's redrive until it ends, and returns its last status. An interrupt or an error stops it.

@@ -177,12 +177,8 @@ pub(super) async fn all(
                             let _ =
                                 tokio::time::timeout(rate.per / rate.number, interrupt.requested(1)).await;
                         }
-                        let last = paced::follow(&queue, interrupt, async |redrive| {
-                            bar.add(redrive.sent - number);
-                            number = redrive.sent;
-                            Ok(())
-                        })
-                        .await;
+                        let last =
+                            paced::follow_with_progress(output, &queue, &bar, &mut number, interrupt).await;
                         let last = last.map_err(|error| {
                             stopped(error, total + number, &letters(total + number), &done)
                         })?;

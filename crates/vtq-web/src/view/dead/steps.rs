@@ -181,16 +181,7 @@ fn why_it_waits(data: &PageData<'_>) -> String {
 
 fn trial_failed(redrive: &Redrive, visitor: &Visitor) -> Markup {
     let last = redrive.tried.last();
-    let error = last.and_then(|one| error_of(&one.outcome, visitor));
-    let before = redrive.cause().map(|cause| view::error_text::cause_name(cause, visitor));
-    let again = match error {
-        Some(error) if Some(&error) == before.as_ref() => {
-            format!(" with the same error: “{error}”")
-        }
-        Some(error) if before.is_none() => format!(" with the error “{error}”"),
-        Some(error) => format!(" with a different error: “{error}”"),
-        None => String::new(),
-    };
+    let again = last.map(|one| with_error(redrive, &one.outcome, visitor)).unwrap_or_default();
     let then = match last.map(Tried::became) {
         Some(Became::Failed) => "The message has attempts left, and is dead-lettered again if they all fail.",
         Some(Became::Done) => "The message completed on a later attempt.",
@@ -199,8 +190,31 @@ fn trial_failed(redrive: &Redrive, visitor: &Visitor) -> Markup {
     html! { (turn(&format!("The test failed{again}"))) p { (then) " No further messages were retried." } }
 }
 
-fn error_of(outcome: &MessageOutcome, visitor: &Visitor) -> Option<String> {
-    view::error_text::name(&outcome.error_class, &None, &outcome.error_message, visitor)
+/// Returns the end of a sentence about a failure, which compares its error with that of the retried cause.
+fn with_error(redrive: &Redrive, failure: &MessageOutcome, visitor: &Visitor) -> String {
+    let error = view::error_text::name(&failure.error_class, &None, &failure.error_message, visitor);
+    let before = redrive.cause().map(|cause| view::error_text::cause_name(cause, visitor));
+    match error {
+        Some(error) if Some(&error) == before.as_ref() => {
+            format!(" with the same error: “{error}”")
+        }
+        Some(error) if before.is_none() => format!(" with the error “{error}”"),
+        Some(error) => format!(" with a different error: “{error}”"),
+        None => String::new(),
+    }
+}
+
+/// Renders a failure since the start of the redrive, if there is one.
+fn new_failure(redrive: &Redrive, visitor: &Visitor) -> Markup {
+    let Some(failure) = &redrive.failure else { return Markup::default() };
+    let link = format!("/q/{}/{}", redrive.status.queue, failure.id);
+    html! {
+        p {
+            a href=(link) { "Message " (failure.id) }
+            @if failure.became == Became::Dead { " is a dead letter again" } @else { " has attempts left after a failure" }
+            (with_error(redrive, failure, visitor))
+        }
+    }
 }
 
 /// Renders one message of the trial.
@@ -253,6 +267,7 @@ fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
                 p { @if visitor.access.reveal_in_path().allows(crate::access::Field::Error) { (capitalize(error)) } @else { "The database returned an error" } "." }
             }
             @if status.sent > 0 { p { (count(status.sent)) " retried. " (outcomes) } }
+            (new_failure(redrive, visitor))
             @if *why == StopReason::FailsAgain {
                 p { "Fix the cause, then run the test again." }
                 (try_again(data, redrive, true, visitor))
@@ -270,6 +285,7 @@ fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
         Phase::Going => html! {
             (turn(&format!("{} of {} are back in the queue", count(status.sent), count(status.total))))
             p { (outcomes) "Started by " (status.started_by) ". The retry continues if you leave this page." }
+            (new_failure(redrive, visitor))
             (stop(data, redrive, "Stop", visitor))
         },
         Phase::Done => finished(data, redrive, visitor),
@@ -303,7 +319,7 @@ fn rest(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup {
                     }
                 }
                 @if let Some(target) = &redrive.status.to_queue { ". The messages go to queue " (target) "." }
-                @else { ". Each message keeps its ID and gets " (attempts) ". The retry stops automatically if one in ten fails again." }
+                @else { ". Each message keeps its ID and gets " (attempts) ". The retry stops automatically if one in ten is dead-lettered again." }
             }
             (button("send", &format!("Retry {}", count(left)), true, None))
             div.paces { @for pace in PACES { div { (command(pace)) } } }
@@ -324,6 +340,7 @@ fn finished(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
         @if redrive.counts_outcomes() {
             p { @if redrive.status.failed == 0 { "None" } @else { (count(redrive.status.failed)) } " failed again. No messages were lost." }
         }
+        (new_failure(redrive, visitor))
         @if redrive.status.taken > 0 { p { (view::were(redrive.status.taken)) " skipped, because queued messages are using the same unique keys." } }
         @if data.dlq_summary.causes.iter().any(|cause| cause.cause == redrive.cause_id()) { (try_again(data, redrive, false, visitor)) }
         @if let Some((((enough, most), dead_after), outage)) = advice {
