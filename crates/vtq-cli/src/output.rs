@@ -43,7 +43,7 @@ impl Output {
         Self {
             is_json: global.json,
             is_quiet: global.quiet,
-            layout: if global.wide { Layout::Wide } else { Layout::of_stdout() },
+            layout: if global.wide { Layout::wide() } else { Layout::of_stdout() },
             is_coloured: is_coloured(global.color, io::stdout().is_terminal()),
         }
     }
@@ -89,7 +89,7 @@ impl Output {
     pub(crate) fn paragraph(self, text: &str) -> anyhow::Result<()> {
         match self.layout {
             Layout::Fitted { width, .. } => self.line(&textwrap::fill(text, width)),
-            Layout::Piped | Layout::Wide => self.line(text),
+            Layout::Piped | Layout::Wide { .. } => self.line(text),
         }
     }
 

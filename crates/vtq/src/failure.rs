@@ -2,6 +2,7 @@
 
 mod convert;
 mod reason;
+mod summary;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 pub use self::reason::Reason;
+pub use self::summary::{error_summary, shorten_errors};
 use crate::error::without_value;
 
 /// The maximum length of a stored message or detail, in bytes. Longer text is truncated with a marker.

@@ -58,6 +58,8 @@ pub use duration::brief;
 pub use error::join_causes;
 pub use error::{Error, ErrorKind, Result};
 pub use failure::{Failure, Reason};
+#[doc(hidden)]
+pub use failure::{error_summary, shorten_errors};
 pub use job::{Job, job_json};
 pub use message::payload::MAX_MESSAGE_BYTES;
 pub use message::{KIND_HEADER, Lease, Message, MessageId};

@@ -33,6 +33,31 @@ async fn user_text_is_escaped_everywhere() {
 }
 
 #[tokio::test]
+async fn lists_show_the_message_of_a_document_and_the_late_difference_of_two_errors() {
+    let site = Site::new().await;
+    let filler = "the request was sent to the gateway and ".repeat(5);
+    for error in [
+        "{\n  \"error\": {\n    \"code\": \"missing\",\n    \"message\": \"No such customer\"\n  }\n}"
+            .to_owned(),
+        "<?xml version=\"1.0\"?>\n<Error><Code>Denied</Code><Message>Access Denied</Message></Error>"
+            .to_owned(),
+        format!("{filler}the card has expired"),
+        format!("{filler}the account is frozen"),
+    ] {
+        site.die("", &error).await;
+    }
+
+    for path in ["/q/shop/dead", "/search?state=dead"] {
+        let page = site.see(path).await;
+
+        for gist in ["Unavailable: No such customer", "Unavailable: Access Denied", "card has", "account is"]
+        {
+            assert!(page.contains(gist), "{path} lacks {gist:?}: {page}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn only_the_scripts_of_the_web_ui_may_run() {
     let site = Site::new().await;
 

@@ -13,12 +13,15 @@ use crate::support::severity::severity_cell;
 
 pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect().await?;
-    let found = vtq.doctor(&args.queues).await?;
+    let mut found = vtq.doctor(&args.queues).await?;
     if output.is_json() {
         output.json(&found)?;
     } else if found.is_empty() {
         output.done(&format!("{}: no problems found", vtq.redacted()), &())?;
     } else if output.is_fitted() {
+        for error in found.iter_mut().filter_map(|diagnosis| diagnosis.error_message.as_mut()) {
+            *error = vtq::error_summary(error);
+        }
         problems::print(output, &found.iter().map(problem).collect::<Vec<_>>())?;
     } else {
         output.table(table(&found))?;

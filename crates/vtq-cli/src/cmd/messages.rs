@@ -94,7 +94,7 @@ fn table(queue: &QueueName, found: &[FoundMessage], has_payload: bool, secrets: 
             Cell::number(message.attempts),
         ]);
         cells.extend(has_keys.then(|| Cell::optional(keys(message))));
-        cells.push(Cell::excerpt(error.as_deref()));
+        cells.push(Cell::error_excerpt(error.as_deref()));
         let payload =
             [&message.headers, &message.body].into_iter().flatten().map(|json| secrets.apply(json.get()));
         cells.extend(has_payload.then(|| Cell::whole(payload.collect::<Vec<_>>().join(" "))));

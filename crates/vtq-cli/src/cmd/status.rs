@@ -147,7 +147,7 @@ fn problem(health: &QueueHealth) -> Problem {
     let parts = [
         health.detail.clone().or_else(|| Some(health.label())),
         health.since.map(|since| format!("since {}", timestamp(since))),
-        health.last_error.as_ref().map(|error| format!("last error: {error}")),
+        health.last_error.as_ref().map(|error| format!("last error: {}", vtq::error_summary(error))),
     ];
     Problem {
         label: state_cell(health),

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use chrono::{DateTime, Utc};
 use unicode_width::UnicodeWidthStr;
+use vtq::error_summary;
 
 use super::clean::clean;
 use super::layout::Layout;
@@ -26,6 +27,7 @@ pub(super) enum Content {
     Number,
     Time(DateTime<Utc>),
     Prose,
+    Error,
     Summary,
     Whole,
 }
@@ -78,9 +80,15 @@ impl Cell {
         }
     }
 
-    /// Free text that is also truncated in a pipe.
-    pub(crate) fn excerpt(text: Option<&str>) -> Self {
-        Self::optional(text).prose().piped(text.map(truncate))
+    /// A handler's error. A terminal shows its summary, below the row if the column is too narrow.
+    pub(crate) fn error(text: Option<&str>) -> Self {
+        let short = text.map(|text| clean(&error_summary(text)));
+        Self { content: Content::Error, short, ..Self::optional(text) }
+    }
+
+    /// Like [`Cell::error`], but truncated in a pipe.
+    pub(crate) fn error_excerpt(text: Option<&str>) -> Self {
+        Self::error(text).piped(text.map(truncate))
     }
 
     /// Marks free text, which a terminal may cut with an ellipsis.
@@ -112,7 +120,7 @@ impl Cell {
     pub(super) fn adapt(&mut self, layout: Layout) {
         let other = match (layout, self.content) {
             (Layout::Piped, _) => self.piped.take(),
-            (Layout::Wide, _) => None,
+            (Layout::Wide { .. }, _) => None,
             (Layout::Fitted { now: Some(now), .. }, Content::Time(at)) => Some(relative(at, now)),
             (Layout::Fitted { .. }, _) => self.short.take(),
         };
@@ -123,6 +131,10 @@ impl Cell {
 
     pub(super) fn width(&self) -> usize {
         self.text.width()
+    }
+
+    pub(super) fn is_free_text(&self) -> bool {
+        matches!(self.content, Content::Prose | Content::Error)
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -34,7 +34,10 @@ impl LiveTable {
     /// Replaces the previous table, and shows a remark below it.
     pub(crate) fn show(&self, table: Table, remark: &str) -> anyhow::Result<()> {
         // The terminal may have been resized.
-        let layout = if self.layout == Layout::Wide { Layout::Wide } else { Layout::of_stdout() };
+        let layout = match self.layout {
+            Layout::Wide { .. } => Layout::wide(),
+            _ => Layout::of_stdout(),
+        };
         let text = table.render(layout, self.is_coloured);
         match &self.area {
             Some(area) => {

@@ -1,11 +1,12 @@
 //! Tables: columns without lines, so that `grep` and `awk` can read them too.
 //!
-//! On a terminal, a list has one line for each row: it omits columns and cuts free text until it fits. A table without
-//! a header describes one item, so it omits nothing and wraps its values instead.
+//! On a terminal, a list has one line for each row: it omits columns and cuts free text until it fits. Only errors
+//! get more lines. A table without a header describes one item, so it omits nothing and wraps its values instead.
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{Attribute, CellAlignment};
 use textwrap::{Options, WordSplitter};
+use vtq::shorten_errors;
 
 use super::cell::{Cell, Content, Tone};
 use super::layout::Layout;
@@ -20,6 +21,12 @@ const READABLE: usize = 36;
 /// The width that free text keeps even if long names make the row overflow.
 const NARROWEST: usize = 10;
 
+/// What precedes each line of an error below its row.
+const ERROR_INDENT: &str = "    ";
+
+/// The lines that an error below its row may fill.
+const ERROR_LINES: usize = 2;
+
 /// The placeholder for a [`Cell::whole`] during layout. No other cell can contain it, because cells escape it.
 const WHOLE: &str = "\u{1}";
 
@@ -32,6 +39,8 @@ pub(crate) struct Table {
     rows: Vec<Vec<Cell>>,
     /// The labels of the columns that a terminal may omit, the most important first.
     spare: Vec<&'static str>,
+    /// The lines below each row, once its error has been moved there.
+    below: Vec<Vec<String>>,
 }
 
 impl Table {
@@ -63,9 +72,15 @@ impl Table {
         self.rows.iter_mut().flatten().for_each(|cell| cell.adapt(layout));
         let mut footer = None;
         match layout {
-            Layout::Fitted { width, .. } if self.heads.is_empty() => self.wrap_values(width),
+            Layout::Fitted { width, .. } | Layout::Wide { width: Some(width) } if self.heads.is_empty() => {
+                self.wrap_values(width)
+            }
             Layout::Fitted { width, .. } => footer = self.fit(width),
-            Layout::Piped | Layout::Wide => {}
+            Layout::Wide { width: Some(width) } if self.has_text_beyond(width) => {
+                self = self.into_items();
+                self.wrap_values(width);
+            }
+            Layout::Piped | Layout::Wide { .. } => {}
         }
         let mut lines = self.draw(layout, is_coloured);
         lines.extend(footer);
@@ -79,7 +94,7 @@ impl Table {
     /// Returns the width of these columns if free text takes at most `limit`.
     fn width(&self, columns: &[usize], limit: usize) -> usize {
         let of_cell = |cell: &Cell| match cell.content {
-            Content::Prose | Content::Whole => cell.width().min(limit),
+            Content::Prose | Content::Error | Content::Whole => cell.width().min(limit),
             _ => cell.width(),
         };
         let of_column = |&column: &usize| {
@@ -89,8 +104,61 @@ impl Table {
         columns.iter().map(of_column).sum::<usize>().saturating_sub(GAP)
     }
 
+    /// Whether the list has free text, and is wider than the terminal, which would break its words.
+    fn has_text_beyond(&self, width: usize) -> bool {
+        let all: Vec<usize> = (0..self.heads.len()).collect();
+        self.rows.iter().flatten().any(Cell::is_free_text) && self.width(&all, usize::MAX) > width
+    }
+
+    /// Turns a list into a table without a header, which has a line for each value and a blank line between the rows.
+    fn into_items(self) -> Self {
+        let mut items = Self::new([]);
+        for row in self.rows {
+            if !items.rows.is_empty() {
+                items.row([Cell::text(""), Cell::text("")]);
+            }
+            for (head, mut cell) in self.heads.iter().zip(row) {
+                if cell.content == Content::Number {
+                    // Numbers are aligned to the right only among other numbers.
+                    cell.content = Content::Name;
+                }
+                items.row([Cell::text(head.to_uppercase()), cell]);
+            }
+        }
+        items
+    }
+
+    /// Returns the column of the errors, if a terminal would cut or omit one.
+    fn column_of_long_errors(&self, width: usize) -> Option<usize> {
+        let is_error = |cell: &Cell| cell.content == Content::Error && !cell.is_empty();
+        let column = (0..self.labels.len()).find(|column| self.cells(*column).any(is_error))?;
+        let (shown, _) = self.choose_columns(width);
+        (!shown.contains(&column) || self.width(&shown, usize::MAX) > width).then_some(column)
+    }
+
+    /// Moves each error from its column to the lines below its row. Returns whether one was shortened.
+    fn move_errors_below(&mut self, column: usize, width: usize) -> bool {
+        let take = |cell: &mut Cell| {
+            let cell = std::mem::replace(cell, Cell::text(""));
+            if cell.is_empty() { String::new() } else { cell.text }
+        };
+        let errors: Vec<String> = self.rows.iter_mut().map(|row| take(&mut row[column])).collect();
+        // Wrapping at words leaves the end of a line unused.
+        let room = ERROR_LINES * width.saturating_sub(ERROR_INDENT.len() + NARROWEST).max(NARROWEST);
+        let shortened = shorten_errors(&errors, room);
+        let options = wrapping(width).initial_indent(ERROR_INDENT).subsequent_indent(ERROR_INDENT);
+        let lines = |error: &String| match error.is_empty() {
+            true => Vec::new(),
+            false => textwrap::wrap(error, &options).into_iter().map(String::from).collect(),
+        };
+        self.below = shortened.iter().map(lines).collect();
+        shortened != errors
+    }
+
     /// Fits a list to a terminal. Returns the line that says what is missing.
     fn fit(&mut self, width: usize) -> Option<String> {
+        let long_errors = self.column_of_long_errors(width);
+        let mut is_shortened = long_errors.is_some_and(|column| self.move_errors_below(column, width));
         let (shown, omitted) = self.choose_columns(width);
         let limits: Vec<usize> = (NARROWEST + 1..=width).collect();
         let limit = NARROWEST + limits.partition_point(|limit| self.width(&shown, *limit) <= width);
@@ -98,7 +166,6 @@ impl Table {
         for row in &mut self.rows {
             *row = shown.iter().map(|column| row[*column].clone()).collect();
         }
-        let mut is_shortened = false;
         for cell in self.rows.iter_mut().flatten() {
             if cell.content == Content::Prose && cell.width() > limit {
                 cell.text = ellipsize(&cell.text, limit);
@@ -125,8 +192,7 @@ impl Table {
         for column in filled {
             shown.push(column);
             // The start of a text is better than none of it.
-            let is_prose = self.cells(column).any(|cell| cell.content == Content::Prose);
-            let limit = if is_prose { READABLE / 2 } else { READABLE };
+            let limit = if self.cells(column).any(Cell::is_free_text) { READABLE / 2 } else { READABLE };
             if rank(column).is_some() && self.width(&shown, limit) > width {
                 shown.pop();
                 omitted.push(self.labels[column]);
@@ -152,8 +218,7 @@ impl Table {
         for cell in values.filter(|cell| cell.content != Content::Whole) {
             // A long ID overflows, so that it can be copied, unless a column follows. Some scripts have no spaces.
             let splits_words = count > 2 || !cell.text.is_ascii();
-            let options = Options::new(room).word_splitter(WordSplitter::NoHyphenation);
-            cell.text = textwrap::fill(&cell.text, options.break_words(splits_words));
+            cell.text = textwrap::fill(&cell.text, wrapping(room).break_words(splits_words));
         }
     }
 
@@ -186,8 +251,15 @@ impl Table {
             Some((before, _)) => format!("{before}{}", whole.next().map_or("", |cell| &cell.text)),
             None => line.trim_end().to_owned(),
         });
-        lines.collect()
+        // The header has nothing below it.
+        let below =
+            std::iter::once(Vec::new()).chain(self.below.clone()).chain(std::iter::repeat(Vec::new()));
+        lines.zip(below).flat_map(|(line, below)| std::iter::once(line).chain(below)).collect()
     }
+}
+
+fn wrapping(width: usize) -> Options<'static> {
+    Options::new(width).word_splitter(WordSplitter::NoHyphenation)
 }
 
 fn styled(cell: &Cell, is_coloured: bool) -> comfy_table::Cell {

@@ -31,7 +31,7 @@ pub(crate) fn table(attempts: &[Attempt]) -> Table {
             Cell::text(timestamp(attempt.ended_at)),
             Cell::optional(took(attempt).map(brief)),
             Cell::optional(attempt.visible_at.map(timestamp)),
-            Cell::optional(error_line(&why)).prose(),
+            Cell::error(error_line(&why).as_deref()),
             Cell::optional(attempt.worker.as_deref()),
         ]);
     }

@@ -2,6 +2,7 @@
 
 use chrono::{DateTime, Utc};
 use vtq::admin::{HealthState, Metrics, QueueHealth};
+use vtq::error_summary;
 
 use crate::output::{Cell, Tone, timestamp, truncate, until};
 
@@ -39,7 +40,8 @@ pub(crate) fn health_cell(health: &QueueHealth, paused_until: Option<DateTime<Ut
         format!("{}{period}{detail}{error}", health.label())
     };
     let piped = sentence(health.last_error.as_deref().map(truncate));
-    Cell::text(sentence(health.last_error.clone())).piped(Some(piped)).tone(tone(health))
+    let short = sentence(health.last_error.as_deref().map(error_summary));
+    Cell::text(sentence(health.last_error.clone())).piped(Some(piped)).short(short).tone(tone(health))
 }
 
 fn tone(health: &QueueHealth) -> Tone {

@@ -21,7 +21,7 @@ pub(crate) fn print(output: Output, steps: Option<&Value>) -> anyhow::Result<()>
             time("ended_at"),
             time("due_at"),
             Cell::optional(step["batch_id"].as_i64()),
-            text("error").prose(),
+            Cell::error(step["error"].as_str()),
         ]);
     }
     output.line("")?;

@@ -20,6 +20,8 @@ mod dlq_filter;
 #[cfg(feature = "all-tests")]
 mod doctor;
 #[cfg(feature = "all-tests")]
+mod errors;
+#[cfg(feature = "all-tests")]
 mod export;
 mod files;
 #[cfg(feature = "all-tests")]

@@ -12,26 +12,29 @@ const ERROR: &str = "決済に失敗しました 💳 the payment gateway has de
 
 /// Returns what a terminal shows, without its colours, and checks that no line overflows.
 #[track_caller]
-fn screen(cli: &Cli, width: u16, line: &str) -> String {
+pub(crate) fn screen(cli: &Cli, width: u16, line: &str) -> String {
     let coloured = cli.run_in_columns(width, &line.split(' ').collect::<Vec<_>>()).replace('\r', "");
     let mut parts = coloured.split('\u{1b}');
     let start = parts.next();
     let text: String = start.into_iter().chain(parts.map(|part| part.split_once('m').unwrap().1)).collect();
     eprintln!("{width}$ vtq {line}\n{text}");
     // A fix stays on one line, so that it can be copied.
-    let is_fix =
-        |row: &str| line == "doctor" && ["vtq ", "SELECT "].iter().any(|start| row.trim().starts_with(start));
+    let is_fix = |row: &str| {
+        line.starts_with("doctor") && ["vtq ", "SELECT "].iter().any(|start| row.trim().starts_with(start))
+    };
     assert!(text.lines().all(|row| row.width() <= width.into() || is_fix(row)), "{line}:\n{text}");
     text
 }
 
-/// Checks that a list has one line for each row, and shows a text.
+/// Checks that a list has one line for each row, apart from the errors below them, and shows a text.
 #[track_caller]
 fn assert_list(cli: &Cli, line: &str, expected: &str) {
     let piped = cli.run(&line.split(' ').collect::<Vec<_>>()).stdout();
+    let is_below =
+        |row: &str| row.strip_prefix("    ").is_some_and(|rest| rest.starts_with(char::is_alphabetic));
     for width in [80, 120] {
         let text = screen(cli, width, line);
-        let rows = text.lines().filter(|row| !row.starts_with("Use --wide")).count();
+        let rows = text.lines().filter(|row| !row.starts_with("Use --wide") && !is_below(row)).count();
         assert!(rows == piped.lines().count() && text.contains(expected), "{line}:\n{text}\n{piped}");
     }
 }
@@ -101,9 +104,9 @@ async fn one_item_and_wide_have_the_whole_error_and_a_list_has_ages() {
 
     assert_shows(&cli, &format!("dlq show {LONG}/1"), "THE-END");
     assert_shows(&cli, &format!("explain {LONG}/3"), "THE-END");
-    let list = screen(&cli, 120, "dlq list");
+    let list = screen(&cli, 60, "dlq list");
     assert!(list.contains("6d ago") && list.contains("…\n") && list.contains("\nUse --wide for "), "{list}");
-    let wide = cli.run_in_columns(80, &["dlq", "list", "--wide"]);
+    let wide = cli.run_on_terminal(&["dlq", "list", "--wide"]);
     assert!(wide.contains(ERROR) && wide.contains("REDRIVES") && wide.contains('\u{1b}'), "{wide}");
     let piped = cli.run(&["dlq", "list"]).done();
     assert!(

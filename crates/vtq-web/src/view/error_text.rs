@@ -1,18 +1,32 @@
 //! Labels for errors. An error's text may quote a payload, so visitors without read access see only its class and code.
 
 use maud::{Markup, html};
-use vtq::Reason;
 use vtq::admin::{Cause, FailedWith};
+use vtq::{Reason, error_summary, shorten_errors};
 
 use super::Visitor;
 use crate::access::Field;
 use crate::watch::outage::Outage;
 use crate::words::{capitalize, number};
 
+/// The maximum length of an error's summary in a label, in characters.
+const LABEL_LENGTH: usize = 120;
+
 /// Labels a cause with its error, or with its reason if it has no error.
 pub(super) fn cause_name(cause: &Cause, visitor: &Visitor) -> String {
-    let name = name(&cause.error_class, &cause.error_code, &cause.error_message, visitor);
-    name.unwrap_or_else(|| capitalize(Reason::in_words(&cause.reason)))
+    cause_names(&[cause], visitor).remove(0)
+}
+
+/// Labels the causes of a list, so that different errors look different.
+pub(super) fn cause_names(causes: &[&Cause], visitor: &Visitor) -> Vec<String> {
+    let reveal = visitor.access.reveal_in_path();
+    let lines =
+        short_lines(causes.iter().map(|cause| reveal.text(Field::Error, cause.error_message.as_deref())));
+    let name = |(cause, line): (&&Cause, String)| {
+        label_of_line(cause.error_class.as_deref(), cause.error_code.as_deref(), &line)
+            .unwrap_or_else(|| capitalize(Reason::in_words(&cause.reason)))
+    };
+    causes.iter().zip(lines).map(name).collect()
 }
 
 /// Returns an error's class and summary if the visitor may read it, and otherwise its class and code.
@@ -28,14 +42,18 @@ pub(super) fn name(
 
 /// Like `name`, for a text that has passed the guard.
 pub(super) fn label(class: Option<&str>, code: Option<&str>, text: Option<&str>) -> Option<String> {
-    text.and_then(summary).map(|line| with_class(class, &cut(line, 120))).or_else(|| kind(class, code))
+    label_of_line(class, code, &short_lines([text]).remove(0))
 }
 
-/// Returns the line that describes an error. It is the first, except in a Python traceback, where it is the last.
-pub(super) fn summary(text: &str) -> Option<&str> {
-    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let first = lines.next()?;
-    Some(lines.next_back().filter(|_| first.contains("Traceback (most recent call last)")).unwrap_or(first))
+/// Returns a line for each error of a list. The texts must have passed the guard. A missing one gets an empty line.
+pub(super) fn short_lines<'a>(texts: impl IntoIterator<Item = Option<&'a str>>) -> Vec<String> {
+    let summary = |text: Option<&str>| cut(&error_summary(text.unwrap_or_default()), usize::MAX);
+    shorten_errors(&texts.into_iter().map(summary).collect::<Vec<_>>(), LABEL_LENGTH)
+}
+
+/// Like `label`, for one of the `short_lines`.
+pub(super) fn label_of_line(class: Option<&str>, code: Option<&str>, line: &str) -> Option<String> {
+    if line.is_empty() { kind(class, code) } else { Some(with_class(class, line)) }
 }
 
 /// Puts an error's class before a text, unless the text already starts with it.
@@ -102,12 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_is_summarized_by_its_most_informative_line() {
-        assert_eq!(summary("\n timed out\n at main.rs:1"), Some("timed out"));
-        assert_eq!(
-            summary("Traceback (most recent call last):\n  File x\nKeyError: 7\n"),
-            Some("KeyError: 7")
-        );
+    fn class_is_not_repeated() {
         assert_eq!(with_class(Some("KeyError"), "KeyError: 7"), "KeyError: 7");
         assert_eq!(with_class(Some("Key"), "KeyError: 7"), "Key: KeyError: 7");
     }

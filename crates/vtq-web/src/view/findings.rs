@@ -143,7 +143,7 @@ fn key(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) ->
 fn handler_error(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
     let error = finding.error_message.as_deref().filter(|_| finding.code == "queue.handler_unavailable");
     let error = queue.and_then(|queue| visitor.access.reveal(queue.name(), &[]).text(Field::Error, error));
-    html! { @if let Some(error) = error { ". Last error: " bdi { (cut(error, 200)) } } }
+    html! { @if let Some(error) = error { ". Last error: " bdi { (cut(&vtq::error_summary(error), 200)) } } }
 }
 
 /// Returns the link or button that leads to the fix.

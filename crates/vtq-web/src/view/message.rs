@@ -422,14 +422,15 @@ fn progress(reported: &Value, visitor: &Visitor) -> Markup {
 
 /// Returns the error text of an attempt if the visitor may read it, and otherwise its class and code.
 fn error(data: &PageData<'_>, attempt: &Attempt) -> Option<String> {
-    let line = data.error_text(attempt.error_message.as_deref()).and_then(error_text::summary);
-    line.map(|line| error_text::cut(line, MAX_SUMMARY))
+    let line = data.error_text(attempt.error_message.as_deref()).map(vtq::error_summary);
+    line.filter(|line| !line.is_empty())
+        .map(|line| error_text::cut(&line, MAX_SUMMARY))
         .or_else(|| error_text::kind(attempt.error_class.as_deref(), attempt.error_code.as_deref()))
 }
 
 /// Renders all that is stored of an error, if that is more than its summary.
 fn whole_error(data: &PageData<'_>, message: Option<&str>, detail: Option<&str>, is_open: bool) -> Markup {
-    let is_long = |text: &&str| text.trim().contains('\n') || text.chars().count() > MAX_SUMMARY;
+    let is_long = |text: &&str| vtq::error_summary(text) != text.trim() || text.chars().count() > MAX_SUMMARY;
     let texts: Vec<&str> =
         data.error_text(message).filter(is_long).into_iter().chain(data.error_text(detail)).collect();
     html! {

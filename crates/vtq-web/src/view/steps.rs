@@ -97,7 +97,7 @@ fn line(step: &Value, number: usize, visitor: &Visitor) -> Markup {
                 " " span { (status) }
                 @if let Some(took) = took.filter(|took| took.as_secs() > 0) { span { " after " (duration(took)) } }
                 @if let Some(at) = time("due_at").filter(|_| state == "open") { span { " until " (clock.when(at)) } }
-                @if let Some(error) = step["error"].as_str().filter(|_| state == "failed" || kind == "failure") { ": " (error_text::cut(error, 300)) }
+                @if let Some(error) = step["error"].as_str().filter(|_| state == "failed" || kind == "failure") { ": " (error_text::cut(&vtq::error_summary(error), 300)) }
                 @else if let Some(tries @ 1..) = step["failed_tries"].as_u64() { ": try " (tries) " of " (step["attempts"]) " failed" }
                 @if step["is_unsaved"] == true { " · " span { "a retry continues here" } }
                 @if step["stays_after_retry"] == true { " · " span { "a retry keeps this failure" } }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use chrono::{DateTime, Utc};
 use vtq::admin::Cause;
-use vtq::{QueueName, Reason};
+use vtq::{QueueName, Reason, error_summary};
 
 use crate::args::Global;
 use crate::args::dlq::CausesArgs;
@@ -64,7 +64,7 @@ fn table(found: &[(QueueName, Cause)], now: DateTime<Utc>) -> Table {
             .spare(&["latest", "example", "reason", "first"]);
     for (queue, cause) in found {
         let error = error_line(&[&cause.error_class, &cause.error_message]);
-        let why = error.as_deref().map(str::trim).filter(|text| !text.is_empty()).unwrap_or(&cause.reason);
+        let why = error.as_deref().filter(|text| !text.trim().is_empty()).unwrap_or(&cause.reason);
         table.row([
             Cell::text(queue),
             Cell::text(&cause.cause),
@@ -75,7 +75,7 @@ fn table(found: &[(QueueName, Cause)], now: DateTime<Utc>) -> Table {
             Cell::text(brief((now - cause.last_dead_at).to_std().unwrap_or_default())).short(""),
             Cell::text(&cause.reason),
             Cell::text(format!("{queue}/{}", cause.example)),
-            Cell::excerpt(error.as_deref()).short(why),
+            Cell::error_excerpt(error.as_deref()).short(error_summary(why)),
         ]);
     }
     table

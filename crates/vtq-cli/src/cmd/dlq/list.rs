@@ -8,7 +8,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use serde::Serialize;
 use serde_json::json;
 use vtq::admin::{DeadLetter, RedriveFilter};
-use vtq::{MessageId, Queue, QueueName};
+use vtq::{MessageId, Queue, QueueName, error_summary};
 
 use crate::args::Global;
 use crate::args::dlq::ListArgs;
@@ -107,7 +107,7 @@ fn table(listed: &[Listed]) -> Table {
             Cell::number(letter.attempts),
             Cell::number(letter.redrives),
             Cell::optional(letter.error_class.as_deref()),
-            Cell::excerpt(letter.error_message.as_deref()).short(why.trim()),
+            Cell::error_excerpt(letter.error_message.as_deref()).short(error_summary(why)),
         ]);
         table.row(cells);
     }

@@ -29,7 +29,7 @@ fn table(runs: &[Run]) -> Table {
             Cell::text(if run.is_manual { "manual" } else { "schedule" }),
             Cell::optional(run.id.map(|id| format!("{}/{id}", run.queue))),
             Cell::time(run.ended_at),
-            Cell::text(run.error.as_deref().unwrap_or_default()).prose(),
+            Cell::error(Some(run.error.as_deref().unwrap_or_default())),
         ]);
     }
     table

@@ -20,6 +20,8 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
     let name = data.queue.name();
     let opened = data.opened();
     let title = title(data);
+    let causes = data.causes();
+    let labels = super::error_text::cause_names(&causes, visitor);
     let body = html! {
         p.crumb { (super::crumbs(name)) }
         h1 { (title) }
@@ -28,9 +30,9 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
         }
         (steps::without_cause(data, visitor))
         div.causes {
-            @for cause in data.causes() {
+            @for (cause, label) in causes.iter().zip(&labels) {
                 @let is_open = opened.is_some_and(|opened| opened.cause == cause.cause);
-                (entry(data, cause, is_open, visitor))
+                (entry(data, cause, label, is_open, visitor))
                 @if is_open { (open(data, cause, visitor)) }
             }
         }
@@ -87,7 +89,7 @@ fn title(data: &PageData<'_>) -> String {
 }
 
 /// Renders one cause in the list.
-fn entry(data: &PageData<'_>, cause: &Cause, is_open: bool, visitor: &Visitor) -> Markup {
+fn entry(data: &PageData<'_>, cause: &Cause, label: &str, is_open: bool, visitor: &Visitor) -> Markup {
     let clock = &visitor.clock;
     let mut minutes = [0; HOUR];
     for deaths in data.dlq_summary.deaths.iter().filter(|deaths| deaths.cause == cause.cause) {
@@ -109,7 +111,7 @@ fn entry(data: &PageData<'_>, cause: &Cause, is_open: bool, visitor: &Visitor) -
             div {
                 h2 {
                     a href=(format!("/q/{}/dead?cause={}", data.queue.name(), cause.cause)) data-row
-                        aria-current=[is_open.then_some("true")] { (super::error_text::cause_name(cause, visitor)) }
+                        aria-current=[is_open.then_some("true")] { (label) }
                 }
                 p { (why(cause, data.dlq_summary)) ", " (when) }
                 @if minutes.iter().any(|letters| *letters > 0) {

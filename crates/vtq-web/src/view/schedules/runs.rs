@@ -56,7 +56,7 @@ fn row(run: &Run, visitor: &Visitor) -> Markup {
             td.z[run.ended_at.is_none()] data-l="ended" {
                 @match run.ended_at { Some(at) => (visitor.clock.when(at)), None => "–" }
             }
-            td.why { bdi { (error.unwrap_or(explanation(run.outcome))) } }
+            td.why { bdi { (error.map_or_else(|| explanation(run.outcome).to_owned(), vtq::error_summary)) } }
         }
     }
 }

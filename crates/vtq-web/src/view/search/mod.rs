@@ -155,6 +155,15 @@ fn table(search: &Search, rows: &[Row], visitor: &Visitor) -> Markup {
         || rows
             .iter()
             .any(|row| row.error_class.is_some() || row.error_code.is_some() || row.error_message.is_some());
+    // The IDs make each page of results one view in the audit log.
+    let ids_in =
+        |queue: &str| -> Vec<_> { rows.iter().filter(|row| row.queue == queue).map(|row| row.id).collect() };
+    let lines = error_text::short_lines(rows.iter().map(|row| {
+        visitor
+            .access
+            .reveal(&row.queue, &ids_in(&row.queue))
+            .text(Field::Error, row.error_message.as_deref())
+    }));
     html! {
         table.matches {
             caption.sr { "Matches, newest first" }
@@ -170,13 +179,11 @@ fn table(search: &Search, rows: &[Row], visitor: &Visitor) -> Markup {
                 }
             }
             tbody {
-                @for row in rows {
+                @for (row, line) in rows.iter().zip(&lines) {
                     @let name = format!("{}/{}", row.queue, row.id);
-                    // The IDs make each page of results one view in the audit log.
-                    @let ids: Vec<_> = rows.iter().filter(|other| other.queue == row.queue).map(|other| other.id).collect();
+                    @let ids = ids_in(&row.queue);
                     @let reveal = visitor.access.reveal(&row.queue, &ids);
-                    @let text = reveal.text(Field::Error, row.error_message.as_deref());
-                    @let error = error_text::label(row.error_class.as_deref(), row.error_code.as_deref(), text);
+                    @let error = error_text::label_of_line(row.error_class.as_deref(), row.error_code.as_deref(), line);
                     tr {
                         td {
                             // With an ID, a refresh replaces the checkbox and cannot leave another message selected.
