@@ -2,12 +2,16 @@
 
 mod command;
 
+use std::collections::HashMap;
+
+use vtq::Vtq;
 use vtq::admin::{Diagnosis, Severity};
 
 use crate::args::Global;
 use crate::args::doctor::DoctorArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table};
+use crate::support::metrics::longest_waits;
 use crate::support::problems::{self, Problem};
 use crate::support::severity::severity_cell;
 
@@ -22,7 +26,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &DoctorArgs) -> a
         for error in found.iter_mut().filter_map(|diagnosis| diagnosis.error_message.as_mut()) {
             *error = vtq::error_summary(error);
         }
-        problems::print(output, &found.iter().map(problem).collect::<Vec<_>>())?;
+        problems::print(output, &ranked(&vtq, &found).await)?;
     } else {
         output.table(table(&found))?;
     }
@@ -42,6 +46,18 @@ fn table(found: &[Diagnosis]) -> Table {
     table
 }
 
+/// Converts findings to problems, and gives those of queues without a worker their waits.
+async fn ranked(vtq: &Vtq, found: &[Diagnosis]) -> Vec<Problem> {
+    // The metrics are those of all shards together, so they cannot rank the findings of one.
+    let is_ranked = |diagnosis: &Diagnosis| diagnosis.code == "queue.no_worker" && diagnosis.shard.is_none();
+    let waits = if found.iter().any(is_ranked) { longest_waits(vtq).await } else { HashMap::new() };
+    let with_wait = |diagnosis: &Diagnosis| {
+        let queue = diagnosis.object.strip_prefix("queue ").filter(|_| is_ranked(diagnosis));
+        Problem { wait: queue.and_then(|queue| waits.get(queue).copied()), ..problem(diagnosis) }
+    };
+    found.iter().map(with_wait).collect()
+}
+
 fn problem(diagnosis: &Diagnosis) -> Problem {
     let last_error = diagnosis.error_message.as_ref().map(|error| format!(". Last error: {error}"));
     let more =
@@ -50,9 +66,10 @@ fn problem(diagnosis: &Diagnosis) -> Problem {
         diagnosis.remedy.as_ref().map(|remedy| command::of(remedy).unwrap_or_else(|| remedy.clone()));
     Problem {
         label: severity_cell(diagnosis.severity),
-        kind: format!("{} {} {:?}{more}", diagnosis.severity, diagnosis.code, diagnosis.shard),
+        kind: format!("{} {} {:?}", diagnosis.severity, diagnosis.code, diagnosis.shard),
         object: diagnosis.object.clone(),
         sentence: format!("{}{more}", diagnosis.says),
         remedy: remedy.map(|remedy| command::on_shard(remedy, diagnosis.shard)),
+        wait: None,
     }
 }

@@ -97,6 +97,7 @@ fn problems_of(queue: &Linted) -> impl Iterator<Item = Problem> {
         object: format!("queue {}", queue.queue),
         sentence: finding.says.clone(),
         remedy: None,
+        wait: None,
     })
 }
 

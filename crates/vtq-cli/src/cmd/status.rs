@@ -10,7 +10,7 @@ use vtq::{QueueName, Vtq};
 use crate::args::{Global, StatusArgs};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, Tone, age, brief, millis, timestamp};
-use crate::support::metrics::{health_cell, state_cell};
+use crate::support::metrics::{health_cell, longest_waits, state_cell};
 use crate::support::problems::{self, Problem};
 
 /// Ages above this are highlighted. A healthy worker reports and polls more often.
@@ -48,7 +48,7 @@ pub(super) async fn run(global: &Global, output: Output, args: &StatusArgs) -> a
     output.list(workers.iter().map(|worker| document(worker, &health)), || table(&workers))?;
     if !output.is_json() {
         show_stuck_handlers(output, &workers)?;
-        show_problems(output, args, &workers, &health)?;
+        show_problems(&vtq, output, args, &workers, &health).await?;
     }
     if workers.is_empty() {
         output.advise("no worker is running. Start one with: vtq start --queues QUEUE --exec COMMAND");
@@ -113,7 +113,8 @@ fn show_stuck_handlers(output: Output, workers: &[WorkerInfo]) -> anyhow::Result
 }
 
 /// Prints the queues that need attention below the workers.
-fn show_problems(
+async fn show_problems(
+    vtq: &Vtq,
     output: Output,
     args: &StatusArgs,
     workers: &[WorkerInfo],
@@ -134,6 +135,8 @@ fn show_problems(
         output.line("")?;
     }
     if output.is_fitted() {
+        let waits = longest_waits(vtq).await;
+        let problem = |health: &QueueHealth| problem(health, waits.get(&health.queue).copied());
         return problems::print(output, &problems.into_iter().map(problem).collect::<Vec<_>>());
     }
     let mut table = Table::new(["queue", "state"]);
@@ -143,7 +146,7 @@ fn show_problems(
     output.table(table)
 }
 
-fn problem(health: &QueueHealth) -> Problem {
+fn problem(health: &QueueHealth, wait: Option<Duration>) -> Problem {
     let parts = [
         health.detail.clone().or_else(|| Some(health.label())),
         health.since.map(|since| format!("since {}", timestamp(since))),
@@ -151,10 +154,11 @@ fn problem(health: &QueueHealth) -> Problem {
     ];
     Problem {
         label: state_cell(health),
-        kind: format!("{} {:?}", health.label(), health.last_error),
+        kind: health.label(),
         object: format!("queue {}", health.queue),
         sentence: parts.into_iter().flatten().collect::<Vec<_>>().join("; "),
         remedy: Some(format!("For a fix, run `vtq doctor {}`", health.queue)),
+        wait: wait.filter(|_| health.state == HealthState::NoWorker),
     }
 }
 

@@ -1,8 +1,11 @@
 //! Values that several commands derive from a queue's metrics and health.
 
+use std::collections::HashMap;
+use std::time::Duration;
+
 use chrono::{DateTime, Utc};
-use vtq::admin::{HealthState, Metrics, QueueHealth};
-use vtq::error_summary;
+use vtq::admin::{Exact, HealthState, Metrics, QueueHealth};
+use vtq::{Vtq, error_summary};
 
 use crate::output::{Cell, Tone, timestamp, truncate, until};
 
@@ -21,6 +24,12 @@ pub(crate) fn live_count(metrics: &Metrics) -> u64 {
         metrics.expired,
     ];
     states.into_iter().flatten().sum()
+}
+
+/// Returns how long the oldest ready message of each queue has waited. A queue that cannot be read is omitted.
+pub(crate) async fn longest_waits(vtq: &Vtq) -> HashMap<String, Duration> {
+    let all = vtq.metrics_all(Exact::No).await.unwrap_or_default();
+    all.into_iter().filter_map(|metrics| Some((metrics.queue, metrics.oldest_ready_age?))).collect()
 }
 
 /// Returns a cell with the health state alone.

@@ -1,7 +1,7 @@
 //! Prints the findings of `vtq doctor`, `vtq lint` and `vtq status` for a terminal, with equal ones grouped.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use crate::output::{Cell, Output, Table};
 
@@ -9,46 +9,82 @@ use crate::output::{Cell, Output, Table};
 pub(crate) struct Problem {
     /// The severity or the state.
     pub(crate) label: Cell,
-    /// Problems are grouped only if this is equal, and their sentences differ at most in quantities.
+    /// Problems are grouped if this is equal, and their remedies differ at most in the object's name.
     pub(crate) kind: String,
     /// A noun and a name, such as `queue orders`.
     pub(crate) object: String,
     pub(crate) sentence: String,
     pub(crate) remedy: Option<String>,
+    /// How long messages have waited, if that is all that sets the problems of this kind apart. A group then shows only
+    /// the sentence of its longest wait.
+    pub(crate) wait: Option<Duration>,
 }
 
 impl Problem {
-    fn first_number(&self) -> Option<u64> {
-        self.sentence.split(' ').find_map(|word| word.parse().ok())
-    }
-
     fn noun_and_name(&self) -> (&str, &str) {
         self.object.split_once(' ').unwrap_or(("", &self.object))
     }
+
+    /// Whether this problem's sentence makes that of another one in its group unnecessary.
+    fn covers(&self, other: &Self) -> bool {
+        self.sentence == other.sentence || self.wait.zip(other.wait).is_some_and(|(own, other)| own >= other)
+    }
 }
 
-/// Prints the largest problem of each group, the other objects that have it, and the advice.
-pub(crate) fn print(output: Output, problems: &[Problem]) -> anyhow::Result<()> {
-    let mut groups = group(problems);
-    for group in &mut groups {
-        group.sort_by_key(|problem| Reverse(problem.first_number()));
+/// Problems of one kind, and the remedy for all of them.
+struct Group<'a> {
+    problems: Vec<&'a Problem>,
+    remedy: Option<String>,
+}
+
+impl<'a> Group<'a> {
+    /// Adds a problem if it belongs to this group, and returns whether it does.
+    fn take(&mut self, problem: &'a Problem) -> bool {
+        let first = self.problems[0];
+        if (&first.kind, first.noun_and_name().0) != (&problem.kind, problem.noun_and_name().0) {
+            return false;
+        }
+        if first.remedy.is_some() || problem.remedy.is_some() {
+            let common = common_remedy(first, problem);
+            if common.is_none() || self.problems.len() > 1 && common != self.remedy {
+                return false;
+            }
+            self.remedy = common;
+        }
+        self.problems.push(problem);
+        true
     }
+
+    /// Adds each sentence with the other objects that it covers, and then the remedy.
+    fn add_to(&self, table: &mut Table) {
+        let mut left = self.problems.clone();
+        left.sort_by_key(|problem| Reverse(problem.wait));
+        while let Some((&first, rest)) = left.split_first() {
+            let (covered, others): (Vec<&Problem>, _) = rest.iter().partition(|other| first.covers(other));
+            table.row([first.label.clone(), Cell::text(format!("{}: {}", first.object, first.sentence))]);
+            if !covered.is_empty() {
+                let names: Vec<_> = covered.iter().map(|other| other.noun_and_name().1).collect();
+                let also = format!("Also affects {} more: {}", names.len(), names.join(", "));
+                table.row([Cell::text(""), Cell::text(also)]);
+            }
+            left = others;
+        }
+        let (instruction, command) = split(self.remedy.as_deref().unwrap_or_default());
+        if !instruction.is_empty() {
+            table.row([Cell::text(""), Cell::text(instruction)]);
+        }
+        if !command.is_empty() {
+            table.row([Cell::text(""), Cell::whole(command)]);
+        }
+    }
+}
+
+/// Prints the problems, with the remedy of each group once.
+pub(crate) fn print(output: Output, problems: &[Problem]) -> anyhow::Result<()> {
+    let groups = group(problems);
     let mut table = Table::new([]);
     for group in &groups {
-        let (first, others) = (group[0], &group[1..]);
-        table.row([first.label.clone(), Cell::text(format!("{}: {}", first.object, first.sentence))]);
-        let mut lines = Vec::new();
-        if !others.is_empty() {
-            let names: Vec<_> = others.iter().map(|other| other.noun_and_name().1).collect();
-            lines.push(Cell::text(format!("Also affects {} more: {}", names.len(), names.join(", "))));
-        }
-        let remedies = remedies(group);
-        let (instructions, commands): (Vec<_>, Vec<_>) = remedies.iter().map(|remedy| split(remedy)).unzip();
-        lines.extend(merge(&instructions).map(Cell::text));
-        lines.extend(distinct(commands).map(Cell::whole));
-        for line in lines {
-            table.row([Cell::text(""), line]);
-        }
+        group.add_to(&mut table);
     }
     output.table(table)?;
     if groups.len() < problems.len() {
@@ -57,53 +93,14 @@ pub(crate) fn print(output: Output, problems: &[Problem]) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Joins similar instructions, with each sentence once.
-fn merge(instructions: &[&str]) -> Option<String> {
-    let mut sentences: Vec<_> =
-        instructions.iter().flat_map(|text| text.trim_end().split(". ").enumerate()).collect();
-    sentences.sort_by_key(|(position, _)| *position);
-    let sentences: Vec<_> = distinct(sentences.into_iter().map(|(_, sentence)| sentence).collect()).collect();
-    (!sentences.is_empty()).then(|| sentences.join(". "))
-}
-
-fn distinct(texts: Vec<&str>) -> impl Iterator<Item = &str> {
-    let mut seen = HashSet::from([""]);
-    texts.into_iter().filter(move |text| seen.insert(text))
-}
-
-fn group(problems: &[Problem]) -> Vec<Vec<&Problem>> {
-    let mut groups: Vec<Vec<&Problem>> = Vec::new();
-    let mut positions = HashMap::new();
+fn group(problems: &[Problem]) -> Vec<Group<'_>> {
+    let mut groups: Vec<Group<'_>> = Vec::new();
     for problem in problems {
-        let key = (&problem.kind, problem.noun_and_name().0, without_quantities(&problem.sentence));
-        let position = *positions.entry(key).or_insert_with(|| {
-            groups.push(Vec::new());
-            groups.len() - 1
-        });
-        groups[position].push(problem);
+        if !groups.iter_mut().any(|group| group.take(problem)) {
+            groups.push(Group { problems: vec![problem], remedy: problem.remedy.clone() });
+        }
     }
     groups
-}
-
-/// Returns the words of a sentence, except for times, numbers and the unit after each number.
-fn without_quantities(sentence: &str) -> Vec<&str> {
-    let mut follows_number = false;
-    let words = sentence.split(' ').filter(|word| {
-        let has_digit = word.trim_start_matches('(').starts_with(|first: char| first.is_ascii_digit());
-        let is_kept = !has_digit && !follows_number;
-        follows_number = has_digit && word.parse::<f64>().is_ok();
-        is_kept
-    });
-    words.collect()
-}
-
-/// Returns a single remedy if a group's remedies differ only in the object's name, and otherwise all of them.
-fn remedies(group: &[&Problem]) -> Vec<String> {
-    let common: Option<HashSet<_>> = group[1..].iter().map(|other| common_remedy(group[0], other)).collect();
-    match common {
-        Some(common) if common.len() == 1 => common.into_iter().collect(),
-        _ => group.iter().filter_map(|problem| problem.remedy.clone()).collect(),
-    }
 }
 
 /// Merges two remedies, with a placeholder such as QUEUE where each has its own name. Replacing a name in one remedy
@@ -145,14 +142,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shared_sentences_of_instructions_appear_once() {
-        assert_eq!(
-            merge(&["Start a. Then run: ", "Start b. Then run: "]).unwrap(),
-            "Start a. Start b. Then run:"
-        );
-    }
-
-    #[test]
     fn placeholder_restores_the_remedy_of_every_queue() {
         let words = ["start", "vtq", "q", "q1", "é", "QUEUE", "'QUEUE'", "QUEUE:", "QUEUE/1", "vtq.QUEUE"];
         for seed in 0..500 {
@@ -164,13 +153,15 @@ mod tests {
                 object: format!("queue {name}"),
                 sentence: format!("it has {} {name}s", random.random_range(0..99)),
                 remedy: Some(template.replace("QUEUE", name)),
+                wait: None,
             });
             let expected = match template.contains("vtq.QUEUE") {
                 true => problems.iter().filter_map(|problem| problem.remedy.clone()).collect(),
                 false => vec![template],
             };
 
-            assert_eq!(remedies(&group(&problems)[0]), expected, "seed {seed}");
+            let remedies: Vec<_> = group(&problems).into_iter().filter_map(|group| group.remedy).collect();
+            assert_eq!(remedies, expected, "seed {seed}");
         }
     }
 }

@@ -182,7 +182,7 @@ async fn equal_findings_are_grouped_and_different_ones_are_not() {
 
     for text in [&doctor, &status] {
         assert_eq!(text.matches("no worker").count(), 1, "{text}");
-        assert!(text.contains("queue mails: ") && text.contains("2 more: start, worker\n"), "{text}");
+        assert!(text.contains("queue mails: ") && text.contains("2 more: worker, start\n"), "{text}");
     }
     for once in ["Start the worker", " vtq start --queues QUEUE --exec COMMAND\n", "stocktaking", "holiday"] {
         assert_eq!(doctor.matches(once).count(), 1, "{doctor}");
@@ -190,6 +190,36 @@ async fn equal_findings_are_grouped_and_different_ones_are_not() {
     assert!(queues.contains(" 6d ") && queues.contains(" no worker\n"), "{queues}");
     for text in [cli.run(&["doctor"]).stdout(), cli.run_in_columns(80, &["doctor", "--wide"])] {
         assert_eq!(text.matches("Start the worker").count(), 3, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn group_of_findings_shows_the_longest_wait() {
+    let cli = Cli::with_queues(&["hours", "days", "minutes"]).await;
+    cli.sql(
+        "SELECT vtq.send(q, '1') FROM unnest('{hours,hours,days,minutes,minutes,minutes}'::text[]) AS q;
+        UPDATE vtq.hours SET ready_at = now() - interval '5 h', vt = now() - interval '5 h';
+        UPDATE vtq.days SET ready_at = now() - interval '72 h', vt = now() - interval '72 h';
+        UPDATE vtq.minutes SET ready_at = now() - interval '40 min', vt = now() - interval '40 min'",
+    )
+    .await;
+
+    for line in ["doctor", "status"] {
+        let text = screen(&cli, 120, line);
+        assert!(text.contains("3 days") && text.contains("2 more: hours, minutes\n"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn findings_that_cannot_be_ranked_each_keep_their_sentence() {
+    let cli = Cli::with_queues(&["few", "many"]).await;
+    cli.make_dead("few", 12).await;
+    cli.make_dead("many", 40).await;
+
+    let text = screen(&cli, 120, "doctor");
+
+    for once in ["12 in total", "40 in total", " vtq dlq retry-all QUEUE\n"] {
+        assert_eq!(text.matches(once).count(), 1, "{text}");
     }
 }
 
