@@ -5,6 +5,7 @@ pub(crate) mod bulk;
 pub(crate) mod by_filter;
 pub(crate) mod by_id;
 pub(crate) mod clock;
+pub(crate) mod dead_letters;
 pub(crate) mod differences;
 pub(crate) mod load;
 pub(crate) mod locate;

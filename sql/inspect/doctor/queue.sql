@@ -46,8 +46,9 @@ DECLARE
         queue
     );
     add_capacity text := format(
-        'Start more workers, or give them more slots. For a command as the handler: '
-        'vtq start --queues "%s: 20" --exec COMMAND', queue
+        'If `vtq messages %1$s --running` shows jobs that never end, fix the handler. One for --pipe must flush each reply. '
+        'Otherwise start more workers, or give them more slots. For a command as the handler: '
+        'vtq start --queues "%1$s: 20" --exec COMMAND', queue
     );
     -- vtq bench puts this comment on its queues. It drops them unless it is killed.
     is_benchmark boolean := coalesce(obj_description(to_regclass(format('vtq.%I', queue)), 'pg_class') LIKE 'Made by vtq bench%', false);
@@ -141,7 +142,7 @@ BEGIN
             error_message := health.last_error;
             remedy := format(
                 'Fix the cause, and the breaker closes by itself. To prevent dead letters until then, run `vtq pause %1$s`, or raise '
-                'max_attempts. List the failed messages: vtq messages %1$s --min-attempts 1', queue
+                'max_attempts. %2$s', queue, vtq._failure_listing(queue, NULL, health.since, counts.retrying)
             );
         WHEN 'failing' THEN
             code := 'queue.failing';
@@ -151,11 +152,9 @@ BEGIN
             remedy := CASE
                 -- A command with a control character cannot be copied from a terminal.
                 WHEN failing_kind IS NULL OR failing_kind ~ '[[:cntrl:]]' THEN
-                    format('Fix the cause. List the failed messages: vtq messages %s --min-attempts 1', queue)
-                ELSE format(
-                    'Fix the cause, or cancel or move the jobs of this kind. List them: vtq messages %s --kind=''%s''',
-                    queue, replace(failing_kind, $q$'$q$, $q$'\''$q$)
-                )
+                    'Fix the cause. ' || vtq._failure_listing(queue, NULL, health.since, counts.retrying)
+                ELSE 'Fix the cause, or cancel or move the jobs of this kind. '
+                    || vtq._failure_listing(queue, failing_kind, health.since, counts.retrying)
             END;
         WHEN 'falling_behind', 'healthy' THEN
             limited := vtq._queue_pace(setting, at);
@@ -221,6 +220,81 @@ BEGIN
 END;
 $$;
 
+-- vtq._failure_listing: a sentence that ends with the command that lists a queue's failed messages.
+--   kind         the failing job kind; null for the whole queue
+--   since        when the failures began
+--   retrying_ct  the queue's messages that wait for a retry
+--   index        _<queue>_dlq_age
+-- `vtq messages` lists no dead letters, and all failed messages may be dead.
+CREATE OR REPLACE FUNCTION vtq._failure_listing(queue text, kind text, since timestamptz, retrying_ct bigint)
+RETURNS text
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    -- The failures that open a breaker precede it.
+    from_at CONSTANT timestamptz := since - interval '5 min';
+    kind_filter CONSTANT text := ' --kind=''' || replace(kind, $q$'$q$, $q$'\''$q$) || '''';
+    list_queued CONSTANT text := 'vtq messages ' || queue || coalesce(kind_filter, ' --min-attempts 1');
+    list_dead CONSTANT text := 'vtq dlq causes ' || queue || coalesce(kind_filter, '');
+    has_dead boolean;
+BEGIN
+    EXECUTE format($sql$
+        SELECT bool_or($2 IS NULL OR d.headers ->> 'vtq_kind' = $2)
+        FROM (
+            SELECT l.headers FROM vtq.%I AS l
+            WHERE l.dead_lettered_at >= $1
+            ORDER BY l.dead_lettered_at DESC, l.msg_id DESC
+            LIMIT 1000
+        ) AS d
+    $sql$, queue || '_dlq') INTO has_dead USING from_at, kind;
+    RETURN CASE
+        WHEN has_dead IS NOT TRUE THEN 'List the failed messages: ' || list_queued
+        WHEN retrying_ct = 0 THEN 'List the causes of the dead letters: ' || list_dead
+        ELSE format('`%s` lists the messages that will be retried. List the causes of the dead letters: %s', list_queued, list_dead)
+    END;
+END;
+$$;
+
+-- vtq._is_too_many_requests: whether an error reports the HTTP status 429.
+--   error_class, error_code, error_message   of a dead letter's block
+-- In a text, the number counts only in the phrases with which HTTP clients report a status. It may also be an order's.
+CREATE OR REPLACE FUNCTION vtq._is_too_many_requests(error_class text, error_code text, error_message text)
+RETURNS boolean
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT CASE
+        -- `vtq start --url` records the status as the class. The text is then the receiver's own.
+        WHEN error_class ~ '^HTTP [0-9]{3}$' THEN error_class = 'HTTP 429'
+        WHEN error_code IN ('429', 'http-429') OR error_class ~ 'TooManyRequests|RateLimitError' THEN true
+        -- Most errors lack the number, and this test is much faster than the patterns.
+        WHEN strpos(error_message, '429') > 0 THEN
+            error_message ~* '(status|status.?code|(error|response) code|"code"|http|http/[0-9.]+|(http|returned) error)[ :="'']{1,4}429[[:>:]]'
+            OR error_message ~* '[[:<:]]429[ :(-]{1,3}(too many requests|client error)'
+        ELSE false
+    END
+$$;
+
+-- vtq._lower_rate: a value for `vtq queue set --rate`: half of the queue's rate, or an example if it has none.
+--   setting  the queue's catalogue row
+CREATE OR REPLACE FUNCTION vtq._lower_rate(setting vtq._queue)
+RETURNS text
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT CASE
+        WHEN setting.rate_limit IS NULL THEN '10/s'
+        WHEN setting.rate_limit > 1 THEN format('%s/%ss', setting.rate_limit / 2, trim_scale(extract(epoch FROM setting.rate_interval)))
+        ELSE format('1/%ss', trim_scale(extract(epoch FROM least(2 * setting.rate_interval, interval '365 days'))))
+    END
+$$;
+
 -- vtq._doctor_dead_letters: reports the messages that were dead-lettered in the last hour.
 --   queue    queue name
 --   returns  as vtq._diagnose
@@ -235,11 +309,15 @@ SET jit = off
 AS $$
 DECLARE
     recent record;
+    advice text := format('Fix the causes that `vtq dlq causes %1$s` lists, then retry the messages: vtq dlq retry-all %1$s', queue);
 BEGIN
     EXECUTE format($sql$
-        SELECT count(*) AS ct, mode() WITHIN GROUP (ORDER BY d.cause) AS cause
+        SELECT count(*) AS ct, mode() WITHIN GROUP (ORDER BY coalesce(d.block ->> 'error_class', d.block ->> 'reason')) AS cause,
+            count(*) FILTER (
+                WHERE vtq._is_too_many_requests(d.block ->> 'error_class', d.block ->> 'error_code', d.block ->> 'error_message')
+            ) AS throttled_ct
         FROM (
-            SELECT coalesce(l.headers #>> '{vtq_dead_letter,error_class}', l.headers #>> '{vtq_dead_letter,reason}') AS cause
+            SELECT l.headers -> 'vtq_dead_letter' AS block
             FROM vtq.%I AS l
             WHERE l.dead_lettered_at > $1
             ORDER BY l.dead_lettered_at DESC, l.msg_id DESC
@@ -248,6 +326,14 @@ BEGIN
     $sql$, queue || '_dlq') INTO recent USING clock_timestamp() - interval '1 hour';
     IF recent.ct = 0 THEN
         RETURN;
+    END IF;
+    -- A few such errors among many others do not call for a limit.
+    IF 4 * recent.throttled_ct >= recent.ct THEN
+        advice := format(
+            'A service has rejected requests with status 429 (Too Many Requests): see `vtq dlq causes %1$s`. '
+            'Before you run `vtq dlq retry-all %1$s`, keep the queue''s rate below that service''s limit. '
+            'For example: vtq queue set %1$s --rate %2$s', queue, vtq._lower_rate(vtq._setting(queue))
+        );
     END IF;
     RETURN QUERY
     SELECT 'queue.dead_letters', CASE WHEN recent.ct >= 10 THEN 'warning' ELSE 'note' END, format('queue %s', queue),
@@ -258,7 +344,7 @@ BEGIN
             greatest((vtq._count_dead(queue, false)).dead, pg_stat_get_live_tuples(to_regclass(format('vtq.%I', queue || '_dlq')))),
             coalesce(recent.cause, 'unknown')
         ),
-        format('Fix the causes that `vtq dlq causes %1$s` lists, then retry the messages: vtq dlq retry-all %1$s', queue);
+        advice;
 END;
 $$;
 

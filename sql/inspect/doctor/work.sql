@@ -66,7 +66,8 @@ BEGIN
         (
             w.is_alive AND w.in_flight > 0 AND w.is_quiet, 'worker.busy', 'note',
             'it has not fetched messages for %s. All its slots are busy with long jobs',
-            'Set a shorter timeout, or restart it with more slots. For a command as the handler: '
+            'If its jobs never end, fix the handler. One for --pipe must flush each reply. '
+            'Otherwise set a shorter timeout, or restart it with more slots. For a command as the handler: '
             'vtq start --queues "%2$s: 20" --exec COMMAND'
         ),
         (

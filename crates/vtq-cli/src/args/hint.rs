@@ -140,6 +140,7 @@ const OPTIONS: &[(&str, &[&str], &str)] = &[
     ),
     ("vtq queues", &["--all"], "it lists all queues by default"),
     ("vtq dlq list", &["--all", "--all-queues"], "it lists the dead letters of all queues by default"),
+    ("vtq dlq retry-all", &["--all"], "it retries all dead letters of the queue by default"),
     ("vtq messages", &["--status"], "use --state"),
     ("vtq read", &["--limit", "--count", "--max"], "use --qty"),
     ("vtq send", &["--ttl"], "use --expires-in"),
@@ -195,6 +196,12 @@ pub(super) fn of(root: &clap::Command, error: &clap::Error, words: &[OsString]) 
             }
             match name.as_str() {
                 "vtq start" => start(root, word, words),
+                "vtq dlq retry" if word == "--all" => {
+                    Some(format!("`{name}` has no --all: use `vtq dlq retry-all QUEUE`"))
+                }
+                "vtq dlq retry" if is_option_of(root, ["dlq", "retry-all"], word) => {
+                    Some(format!("`{name}` has no {word}: use `vtq dlq retry-all` with that option"))
+                }
                 name if ["--queue", "--queues"].contains(&word) && takes_queues(&command) => {
                     Some(format!("`{name}` has no {word}: pass the queue name as an argument"))
                 }
@@ -244,7 +251,7 @@ fn start(root: &clap::Command, word: &str, words: &[OsString]) -> Option<String>
             "`vtq start` has no {word}: set the concurrency after the queue name, as in --queues \"orders: 5\""
         ));
     }
-    if word.strip_prefix("--").is_some_and(|name| is_queue_option(root, name)) {
+    if is_option_of(root, ["queue", "set"], word) {
         return Some(format!(
             "{word} is a queue option, not a worker option: use `vtq queue set QUEUE {word} ...`"
         ));
@@ -271,11 +278,12 @@ fn takes_queues(command: &clap::Command) -> bool {
     })
 }
 
-/// Whether `vtq queue set` has an option of this name.
-fn is_queue_option(root: &clap::Command, name: &str) -> bool {
-    let set = root.find_subcommand("queue").and_then(|queue| queue.find_subcommand("set"));
-    set.is_some_and(|set| {
-        set.get_arguments().any(|arg| {
+/// Whether a subcommand, such as `queue set`, has this long option.
+fn is_option_of(root: &clap::Command, [parent, child]: [&str; 2], word: &str) -> bool {
+    let Some(name) = word.strip_prefix("--") else { return false };
+    let command = root.find_subcommand(parent).and_then(|parent| parent.find_subcommand(child));
+    command.is_some_and(|command| {
+        command.get_arguments().any(|arg| {
             arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
         })
     })

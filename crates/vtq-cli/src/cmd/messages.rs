@@ -13,6 +13,7 @@ use crate::args::messages::MessagesArgs;
 use crate::args::reveal::RevealArgs;
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, error_line, messages, wait_reason};
+use crate::support::dead_letters::{self, Next};
 use crate::support::per_queue::WithQueue;
 use crate::support::reveal::{self, Shown};
 
@@ -58,6 +59,7 @@ pub(super) async fn run(global: &Global, output: Output, args: MessagesArgs) -> 
             true => "no queued messages match; use --state done to search the archive",
             false => "no messages match",
         });
+        dead_letters::mention(output, &queue, Next::Inspect).await;
         return Ok(Exit::Nothing);
     };
     if found.len() == usize::from(args.limit) {

@@ -7,6 +7,7 @@ use vtq::admin::{BatchReport, MessageFilter, Undo};
 use vtq::{MessageId, Queue, QueueName};
 
 use super::bulk::{BATCH, at_most, print_summary, stopped, undo_hint};
+use super::dead_letters::{self, Next};
 use crate::args::Global;
 use crate::args::filter::MessageFilterArgs;
 use crate::args::message::ManyArgs;
@@ -23,7 +24,18 @@ pub(crate) enum Operation<'a> {
     Move(&'a QueueName),
 }
 
-impl Operation<'_> {
+impl<'a> Operation<'a> {
+    /// Returns what to suggest for the dead letters if no queued message was selected.
+    fn for_dead_letters(self, args: &ManyArgs) -> Next<'a> {
+        match self {
+            // A command for all dead letters would ignore the filter or the limit.
+            _ if !args.all || args.limit.is_some() => Next::Inspect,
+            Self::Cancel => Next::Purge,
+            Self::RunNow => Next::Retry,
+            Self::Move(to) => Next::Move(to),
+        }
+    }
+
     /// The word for the result, as in "3 messages cancelled".
     fn done(self) -> &'static str {
         match self {
@@ -119,7 +131,11 @@ pub(crate) async fn run(
         let number = operation.count(&queue, &args.select, now).await?.min(limit);
         let text = format!("{} would be {}", messages(number), operation.done());
         let document = json!({"queue": name.as_str(), format!("would_be_{key}"): number});
-        return print_summary(output, interrupt, number, true, &text, &document);
+        let exit = print_summary(output, interrupt, number, true, &text, &document)?;
+        if number == 0 {
+            dead_letters::mention(output, &queue, operation.for_dead_letters(args)).await;
+        }
+        return Ok(exit);
     }
     let undo = if request.no_undo { Undo::Never } else { Undo::Together(now) };
     if args.all && !request.is_confirmed && !confirm(&queue, &filter).await? {
@@ -141,6 +157,9 @@ pub(crate) async fn run(
     }
     let exit = print_summary(output, interrupt, sum.done, false, &text, &document)?;
     undo_hint(output, &name, undo, sum.done);
+    if sum.done == 0 && !interrupt.is_requested() {
+        dead_letters::mention(output, &queue, operation.for_dead_letters(args)).await;
+    }
     Ok(exit)
 }
 

@@ -6,6 +6,8 @@
 #![cfg_attr(not(feature = "all-tests"), allow(dead_code, unused_imports))]
 
 #[cfg(feature = "all-tests")]
+mod advice;
+#[cfg(feature = "all-tests")]
 mod all_queues;
 #[cfg(feature = "all-tests")]
 mod batch;

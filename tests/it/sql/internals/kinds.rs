@@ -158,6 +158,21 @@ async fn failing_kind_makes_its_queue_unhealthy_until_its_jobs_are_gone() {
 }
 
 #[tokio::test]
+async fn doctor_lists_the_dead_letters_of_a_failing_kind_that_has_some() {
+    let s = with_failing_kind().await;
+    s.run(
+        r#"SELECT vtq.send('q', '1', '{"vtq_kind": "sync"}');
+        SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q')"#,
+    )
+    .await;
+
+    let remedy: String = s.value("SELECT remedy FROM vtq._diagnose(NULL) WHERE code = 'queue.failing'").await;
+
+    assert!(remedy.contains("`vtq messages q --kind='sync'`"), "{remedy}");
+    assert!(remedy.ends_with(": vtq dlq causes q --kind='sync'"), "{remedy}");
+}
+
+#[tokio::test]
 async fn kind_recovers_with_five_successes_after_its_last_failure() {
     let s = with_failing_kind().await;
 

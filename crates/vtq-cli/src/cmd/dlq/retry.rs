@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use anyhow::bail;
 use serde_json::json;
 use vtq::admin::{RedriveFilter, RedriveOptions, RedrivePlan, RedriveState, Undo};
 use vtq::{Queue, QueueName};
@@ -21,6 +22,11 @@ use crate::support::per_queue::{QueueErrors, queues};
 
 pub(super) async fn some(global: &Global, output: Output, args: &RetryArgs) -> anyhow::Result<Exit> {
     locate::reject_bare_id(global, &args.names.words, locate::DEAD).await?;
+    if let [word] = args.names.words.as_slice()
+        && let Ok(queue) = QueueName::new(word)
+    {
+        bail!("no message is named: use QUEUE/ID, such as {queue}/42, or `vtq dlq retry-all {queue}`");
+    }
     let words = Wording {
         done: "retried",
         key: "sent_back",
