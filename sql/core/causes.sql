@@ -64,8 +64,13 @@ PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    -- Workers keep only the first 4 KiB or more of an error. Where that ends depends on the lengths of its values.
-    is_truncated CONSTANT boolean := octet_length(message) > 4000 AND right(rtrim(message, E' \r\n'), 1) NOT IN ('}', ']', '>');
+    -- Where a truncated error ends depends on the lengths of its values, so only its beginning counts. A worker cuts a
+    -- response after 4 KiB without a mark, and other errors after 1000 characters or more.
+    max_length CONSTANT integer := CASE
+        WHEN octet_length(message) > 4000 AND right(rtrim(message, E' \r\n'), 1) NOT IN ('}', ']', '>') THEN 1500
+        WHEN length(message) >= 1000 AND right(message, 1) = '…' THEN 600
+        ELSE length(message)
+    END;
     is_short_line CONSTANT boolean := length(message) <= 300 AND strpos(message, chr(10)) = 0;
     assignment CONSTANT text := '[\\"'' ]*[:=>][\\"'' ]*';
     -- Matches a code of any length that is the value of a key, and a short one in a sentence.
@@ -88,10 +93,10 @@ BEGIN
     -- Two errors may differ only in a code that looks like an ID, such as "errorCode": 131026.
     IF lower(masked) ~ '(status|code|http|error|exit|signal|errno|sqlstate)[^a-z#]{1,8}#' THEN
         SELECT string_agg(DISTINCT c.code[1], ' ') INTO codes
-        FROM regexp_matches(CASE WHEN is_truncated THEN left(line, 1500) ELSE line END, code_pattern, 'gi') AS c (code)
+        FROM regexp_matches(left(line, max_length), code_pattern, 'gi') AS c (code)
         WHERE NOT is_short_line OR strpos(masked, c.code[1]) = 0;
     END IF;
-    RETURN concat(CASE WHEN is_truncated THEN left(masked, 1500) ELSE masked END, codes);
+    RETURN concat(left(masked, max_length), codes);
 END;
 $$;
 

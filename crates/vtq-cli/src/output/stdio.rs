@@ -67,6 +67,9 @@ pub(crate) fn ask(question: &str) -> anyhow::Result<Option<bool>> {
     }
     let _ = write!(io::stderr().lock(), "{} [y/N] ", clean(question));
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
+    if io::stdin().read_line(&mut answer)? == 0 {
+        // The terminal has not echoed a line break.
+        let _ = writeln!(io::stderr().lock());
+    }
     Ok(Some(matches!(answer.trim(), "y" | "Y" | "yes")))
 }

@@ -35,7 +35,45 @@ fn joined(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rand::rngs::StdRng;
+    use rand::seq::IndexedRandom;
+    use rand::{RngExt, SeedableRng};
+    use serde_json::json;
+
     use super::*;
+
+    fn random_text(random: &mut StdRng) -> String {
+        let parts =
+            ["{", "}", "[", "]", "\"", "\\", ":", ",", "<", ">", "<a>", "{\"", "\n", " ", "a", "7", "語"];
+        (0..random.random_range(0..40)).map(|_| *parts.choose(random).unwrap()).collect()
+    }
+
+    #[test]
+    fn any_text_has_a_summary_on_one_line_that_can_be_shortened() {
+        for seed in 0..2000 {
+            let random = &mut StdRng::seed_from_u64(seed);
+            let summaries = [(); 3].map(|()| error_summary(&random_text(random)));
+            let room = random.random_range(1..30);
+
+            for line in shorten_errors(&summaries, room) {
+                assert!(!line.contains('\n') && line.chars().count() <= room, "seed {seed}: {line}");
+            }
+        }
+    }
+
+    #[test]
+    fn summary_of_any_json_error_starts_with_its_message() {
+        for seed in 0..2000 {
+            let random = &mut StdRng::seed_from_u64(seed);
+            let message = format!("No {}", random_text(random));
+            let error = json!({"error": {"context": [random_text(random), 7], "message": message}});
+            let expected = message.split_whitespace().collect::<Vec<_>>().join(" ");
+
+            for text in [error.to_string(), format!("{error:#}")] {
+                assert!(error_summary(&text).starts_with(&expected), "seed {seed}: {text}");
+            }
+        }
+    }
 
     #[test]
     fn lines_are_joined_without_the_frames_of_a_stack_trace() {

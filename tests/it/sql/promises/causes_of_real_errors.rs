@@ -173,8 +173,10 @@ async fn truncated_error_is_one_cause() {
 
     let errors: Vec<String> =
         (0..20).map(|_| fill(random, &template)[..4095].trim_end_matches('}').to_owned()).collect();
+    let marked: Vec<String> = errors.iter().map(|error| format!("{}…", &error[..999])).collect();
 
     assert_eq!(BTreeSet::from_iter(causes(&s, &errors).await).len(), 1);
+    assert_eq!(BTreeSet::from_iter(causes(&s, &marked).await).len(), 1);
 }
 
 #[tokio::test]

@@ -8,16 +8,24 @@ const CONTEXT: usize = 2;
 /// The length from which a word with a digit is an ID, and not a status or an error code.
 const ID_LENGTH: usize = 8;
 
+/// How many different errors each text is compared with, so that the time for a long list is linear.
+const MAX_COMPARED: usize = 100;
+
 /// Shortens each text to at most `room` characters, with an ellipsis for each omitted part.
 ///
 /// A text keeps its start, and the words at which it first differs from each of the others.
 pub fn shorten_errors(texts: &[String], room: usize) -> Vec<String> {
     let all: Vec<Vec<&str>> = texts.iter().map(|text| words(text)).collect();
+    let mut seen = BTreeSet::new();
+    let is_new = |words: &&Vec<&str>| {
+        seen.insert(words.iter().filter(|word| !is_id(word)).copied().collect::<String>())
+    };
+    let others: Vec<&Vec<&str>> = all.iter().filter(is_new).take(MAX_COMPARED).collect();
     let shorten = |(text, own): (&String, &Vec<&str>)| {
         if text.chars().count() <= room {
             return text.clone();
         }
-        let differences = all.iter().filter_map(|other| first_difference(own, other)).collect();
+        let differences = others.iter().filter_map(|other| first_difference(own, other)).collect();
         excerpt(own, &differences, room)
     };
     texts.iter().zip(&all).map(shorten).collect()
@@ -33,13 +41,18 @@ fn words(text: &str) -> Vec<&str> {
 /// Returns the position of the first word that differs. Numbers and addresses vary within a cause, so a number counts
 /// only if no other word differs, and an ID never does.
 fn first_difference(own: &[&str], other: &[&str]) -> Option<usize> {
-    let is_value = |word: &str| word.contains(|letter: char| letter.is_ascii_digit() || letter == '@');
-    let is_id =
-        |word: &str| is_value(word) && word.chars().filter(char::is_ascii_alphanumeric).count() >= ID_LENGTH;
     let first_except = |is_ignored: &dyn Fn(&str) -> bool| {
         (0..own.len()).find(|&at| !is_ignored(own[at]) && other.get(at) != Some(&own[at]))
     };
     first_except(&is_value).or_else(|| first_except(&is_id))
+}
+
+fn is_value(word: &str) -> bool {
+    word.contains(|letter: char| letter.is_ascii_digit() || letter == '@')
+}
+
+fn is_id(word: &str) -> bool {
+    is_value(word) && word.chars().filter(char::is_ascii_alphanumeric).count() >= ID_LENGTH
 }
 
 /// Joins the words around the differences, and as many of the first words as fit beside them.
