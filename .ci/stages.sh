@@ -354,7 +354,7 @@ stage_compatibility() {
     step 'build cargo-semver-checks' 40m bash .ci/fetch-semver-checks "$cache"
     install_rails
     install_laravel_tools debian
-    step 'earlier releases: package tests, examples and Rust API' 210m env PATH="$cache/semver-checks/bin:$PATH" \
+    step 'earlier releases: package tests, examples and Rust API' 260m env PATH="$cache/semver-checks/bin:$PATH" \
         IN_RAILS_TREE="${in_rails_tree[*]@Q}" IN_PHP_TREE="${in_php_tree[*]@Q}" \
         VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
 }

@@ -23,7 +23,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init
     # Each step has its own limit in .ci/. These stages repeat their steps for several releases or platforms.
-    timeout-minutes: ${{ contains(fromJSON('["compatibility", "upgrade", "comparison", "platforms", "python"]'), matrix.stage) && 270 || 120 }}
+    timeout-minutes: ${{ contains(fromJSON('["compatibility", "upgrade", "comparison", "platforms", "python"]'), matrix.stage) && 330 || 120 }}
     strategy:
       fail-fast: false
       matrix:

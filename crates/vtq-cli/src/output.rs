@@ -23,7 +23,8 @@ use self::stdio::print_raw;
 pub(crate) use self::stdio::{BrokenPipe, ask, print, print_error, stdout_closed};
 pub(crate) use self::table::Table;
 pub(crate) use self::text::{
-    age, brief, error_line, letters, messages, millis, timestamp, truncate, unquoted, until, wait_reason,
+    age, brief, error_line, letters, messages, millis, short_error, timestamp, truncate, unquoted, until,
+    wait_reason,
 };
 use crate::args::{Color, Global};
 use crate::environment::is_set;

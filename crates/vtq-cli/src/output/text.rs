@@ -83,6 +83,11 @@ pub(crate) fn error_line(parts: &[&Option<String>]) -> Option<String> {
     (!parts.is_empty()).then(|| parts.join(": "))
 }
 
+/// Returns an error's summary, for a sentence that people read.
+pub(crate) fn short_error(error: &str) -> String {
+    vtq::shorten_errors(&[vtq::error_summary(error)], 200).remove(0)
+}
+
 /// Formats a JSON value, without the quotes if it is a string.
 pub(crate) fn unquoted(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)

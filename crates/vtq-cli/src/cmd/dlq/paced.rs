@@ -11,7 +11,7 @@ use crate::args::redrive::{ContinueArgs, StatusArgs, StopArgs};
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
 use crate::output::{
-    Cell, Output, Progress, Table, brief, clean, error_line, letters, print_error, truncate,
+    Cell, Output, Progress, Table, brief, clean, error_line, letters, print_error, short_error,
 };
 use crate::support::bulk::{BATCH, print_summary};
 
@@ -168,7 +168,7 @@ async fn describe_failure(queue: &Queue, redrive: &RedriveStatus) -> Option<Stri
     };
     let mut text = format!("{}/{} {what}", queue.name(), failure.id);
     if let Some(error) = error_line(&[&failure.error_class, &failure.error_message]) {
-        text = format!("{text}: {}", clean(&truncate(&error)));
+        text = format!("{text}: {}", clean(&short_error(&error)));
     }
     if redrive.is_in_progress() && redrive.pending > 0 {
         text = format!("waiting for the outcomes of {}; {text}", letters(redrive.pending));

@@ -14,7 +14,7 @@ use vtq::{MessageId, Queue, Vtq};
 use super::paced;
 use crate::exit::Exit;
 use crate::interrupt::Interrupt;
-use crate::output::{Output, clean, error_line, letters, truncate};
+use crate::output::{Output, clean, error_line, letters, short_error, truncate};
 
 /// After this long, the command lists the messages that have not run yet.
 const WARN_AFTER: Duration = Duration::from_secs(10);
@@ -139,9 +139,10 @@ fn print(output: Output, queue: &Queue, id: MessageId, outcome: &Outcome) -> any
         Outcome::Done => "done".to_owned(),
         Outcome::Failed { error, is_dead } => {
             let what = if *is_dead { "dead-lettered again" } else { "failed again, and has attempts left" };
+            let shorten = if output.is_fitted() { short_error } else { truncate };
             error
                 .as_ref()
-                .map_or_else(|| what.to_owned(), |error| format!("{what}: {}", clean(&truncate(error))))
+                .map_or_else(|| what.to_owned(), |error| format!("{what}: {}", clean(&shorten(error))))
         }
         Outcome::Removed { why } => why.clone(),
     };
