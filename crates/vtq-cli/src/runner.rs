@@ -2,9 +2,11 @@
 
 mod capture;
 pub(crate) mod child;
+mod curl;
 mod exec;
 mod guard;
 pub(crate) mod handlers;
+mod html;
 pub(crate) mod log;
 mod memory;
 mod pipe;

@@ -134,6 +134,10 @@ impl Program {
         Self { line, groups, grace }
     }
 
+    pub(super) fn line(&self) -> &str {
+        &self.line
+    }
+
     /// Builds the command. The caller adds its environment and its standard streams.
     ///
     /// The command runs through a shell, as in cron, make or a Dockerfile, because users expect pipes, `&&` and

@@ -13,6 +13,7 @@ use vtq::{Context, Failure, Message, MessageId};
 
 use super::capture::{Capture, Stream};
 use super::child::{Child, Program};
+use super::curl;
 use super::reply::Reply;
 use super::result::Stdout;
 use super::run_result::{self, ErrorInfo, RunResult};
@@ -146,11 +147,27 @@ impl Exec {
             _ => reply.outcome(),
         }
         .to_owned();
-        let known = known(status, id, out, err);
+        let response = self.http_response(status, id, out, err);
+        let known = response.unwrap_or_default().or(known(status, id, out, err));
         let ended = |reply: Reply, known| reply.with_outcome(&outcome).ended(self.defer, known);
         ended(reply, known.clone())
             .or_else(|fault| ended(Reply::to_retry(), ErrorInfo { message: Some(fault), ..known }))
             .expect("the default reply is valid")
+    }
+
+    /// Returns the response that made curl fail. Its body distinguishes errors that have the same status.
+    fn http_response(
+        &self,
+        status: ExitStatus,
+        id: MessageId,
+        out: &Capture,
+        err: &Capture,
+    ) -> Option<ErrorInfo> {
+        if status.code() != Some(curl::HTTP_ERROR) || Reply::in_last_line(&out.last_line(), id).is_some() {
+            return None;
+        }
+        curl::Failed { command: self.program.line(), stdout: &out.text(), error: &err.error_info() }
+            .response()
     }
 }
 

@@ -144,6 +144,14 @@ pub(super) fn ended_by_itself(status: ExitStatus) -> bool {
     status.signal().is_none_or(|signal| signal == Signal::SIGABRT as i32 || signal == Signal::SIGTRAP as i32)
 }
 
+/// Returns the beginning of a text that is too long for a message.
+pub(super) fn short(text: &str) -> String {
+    match text.char_indices().nth(MAX_MESSAGE_CHARS) {
+        Some(_) => text.chars().take(MAX_MESSAGE_CHARS - 1).chain(['…']).collect(),
+        None => text.to_owned(),
+    }
+}
+
 /// Returns the end of a text that is too long for a message.
 ///
 /// A traceback ends with its error, but the database keeps only the beginning of a long message.

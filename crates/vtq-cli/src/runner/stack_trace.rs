@@ -10,7 +10,8 @@ pub(super) use self::languages::Cause;
 use self::languages::{
     Headline, above_frames, end_of_traceback, headline, indented_cause, is_error_line, is_frame,
 };
-use super::run_result::MAX_MESSAGE_CHARS;
+use super::curl::without_meter;
+use super::run_result::short;
 
 /// Scans output line by line, in bounded memory.
 #[derive(Debug, Default)]
@@ -23,9 +24,12 @@ pub(super) struct Finder {
     /// Whether an error class was found since the last stack frame. If so, the line above the next frame is only more
     /// of that error's text.
     is_named: bool,
-    /// The last line with an error keyword, and the last line with a letter or digit.
+    /// The last line with an error keyword, and the last line with a letter or digit. An indented JSON document counts
+    /// as one line.
     error_line: Option<String>,
     last: Option<String>,
+    /// The lines of an indented JSON document that has not ended yet.
+    document: Option<String>,
 }
 
 /// What the previous lines lead the parser to expect.
@@ -47,7 +51,7 @@ enum Awaited {
 impl Finder {
     /// Processes the next line, which must not include its newline.
     pub(super) fn line(&mut self, line: &str) {
-        let line = without_frame(line.trim_end());
+        let line = without_frame(without_meter(line.trim_end()));
         // Replies are parsed separately.
         if line.is_empty() || line.starts_with('{') && line.contains("\"outcome\"") {
             return;
@@ -60,6 +64,18 @@ impl Finder {
         }
         if line.chars().any(char::is_alphanumeric) {
             self.last = Some(short(line.trim_start()));
+        }
+        self.follow_document(line);
+    }
+
+    /// Collects an indented JSON document, because different errors often have the same last field.
+    fn follow_document(&mut self, line: &str) {
+        let extended = self.document.take().map(|start| short(&format!("{start}\n{line}")));
+        match (line, extended) {
+            ("{" | "[", _) => self.document = Some(line.to_owned()),
+            ("}" | "]", Some(document)) => self.last = Some(document),
+            (_, document) if line.starts_with([' ', '\t']) => self.document = document,
+            _ => {}
         }
     }
 
@@ -139,13 +155,6 @@ impl Finder {
 fn without_frame(line: &str) -> &str {
     let inner = line.trim_start();
     inner.strip_prefix("| ").or_else(|| inner.strip_prefix("+ ")).unwrap_or(line)
-}
-
-fn short(text: &str) -> String {
-    match text.char_indices().nth(MAX_MESSAGE_CHARS) {
-        Some(_) => text.chars().take(MAX_MESSAGE_CHARS - 1).chain(['…']).collect(),
-        None => text.to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -39,6 +39,21 @@ async fn error_is_the_most_informative_line_of_stderr() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn error_of_curl_has_the_body_of_the_response() {
+    let world = World::with_options(PATIENT).await;
+    let body = "{\n  \"error\": {\n    \"code\": \"card_declined\"\n  }\n}";
+    let id = send_with_output(&world, "1", body).await;
+    let line = "curl: (22) The requested URL returned error: 402";
+
+    world.once(&["--exec", &format!("cat output-$VTQ_MSG_ID; echo '{line}' >&2; exit 22")]).await;
+
+    let attempt = world.attempt(id).await;
+    assert_eq!((&attempt["error_class"], &attempt["error_code"]), (&"exit 22".into(), &"exit-22".into()));
+    assert_eq!(attempt["error_message"], format!("HTTP 402: {body}"));
+    assert_eq!(attempt["error_detail"], format!("{line}\n{body}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn last_line_of_a_failed_command_may_be_a_reply() {
     let world = World::new().await;
     let declined = r#"{"outcome":"retry","retry_after":1000,"error":{"class":"Declined","code":"funds","message":"card declined"}}"#;

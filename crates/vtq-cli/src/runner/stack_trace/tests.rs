@@ -1,3 +1,4 @@
+use super::super::run_result::MAX_MESSAGE_CHARS;
 use super::*;
 
 /// Returns the error class (or `-`) and the message found in a text.
@@ -215,6 +216,15 @@ fn without_a_stack_trace_the_error_line_or_the_last_line_is_used() {
     let curl = "  % Total    % Received\ncurl: (7) Failed to connect to bank port 443\n---";
     assert_found("curl", curl, "-", "curl: (7) Failed to connect to bank port 443");
     assert_found("a word", "order 7: not found", "-", "order 7: not found");
+}
+
+#[test]
+fn indented_json_at_the_end_is_the_whole_message() {
+    let json = "{\n  \"error\": {\n    \"code\": \"card_declined\",\n    \"type\": \"card_error\"\n  }\n}";
+
+    assert_found("JSON", &format!("charging order 7\n{json}"), "-", json);
+    assert_found("a later line", &format!("{json}\ncannot charge"), "-", "cannot charge");
+    assert_found("an error line", &format!("error: cannot charge\n{json}"), "-", "error: cannot charge");
 }
 
 #[test]
