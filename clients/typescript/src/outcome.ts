@@ -8,6 +8,8 @@ import type { ErrorReport, Outcome } from './protocol.js';
 const MAX_STACKS = 10;
 /** A job has at most this many steps, whose errors one `AggregateError` may hold. */
 const MAX_CAUSES = 1000;
+/** The messages of `fetch` for a failed request, and for a response that broke off. */
+const FETCH_MESSAGES = ['fetch failed', 'terminated'];
 
 export function outcomeOf(thrown: unknown, reopen?: string[]): Outcome {
   const isOfWait = (error: unknown): error is WaitError => error instanceof WaitError;
@@ -15,6 +17,8 @@ export function outcomeOf(thrown: unknown, reopen?: string[]): Outcome {
   const saved = membersOf(thrown).find((error) => isOfWait(error) || error instanceof StepFailed);
   const { outcome = 'retry', seconds } = requestOf(thrown) ?? requestOf(saved) ?? {};
   const error = reportOf(thrown);
+  // `reportOf` must keep the exact message, because a step's saved error is rebuilt from it.
+  error.message += networkCauseOf(thrown);
   if (outcome === 'defer') return { outcome, delay: seconds ?? 0, reason: (isError(thrown) && error.message) || undefined, reopen };
   return { outcome, retry_after: seconds, error, reopen, step: outcome === 'permanent' ? causesOf(thrown).find(isOfWait)?.step : undefined };
 }
@@ -29,6 +33,14 @@ export function reportOf(thrown: unknown): ErrorReport {
     message: textOf(message),
     detail: stacksOf(thrown),
   };
+}
+
+/** Returns the suffix that says why `fetch` failed. Its own message is the same for a refusal, a bad certificate and an unknown host. */
+function networkCauseOf(error: unknown): string {
+  if (!isError(error) || error.name !== 'TypeError' || !FETCH_MESSAGES.includes(error.message)) return '';
+  // If a host has several addresses, the cause is an `AggregateError` without a message.
+  const cause = causesOf(error).slice(1).filter(isError).find(({ message }) => message);
+  return cause ? `: ${textOf(cause.message)}` : '';
 }
 
 /** Returns what was thrown, and the first errors that it wraps. */

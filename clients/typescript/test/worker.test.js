@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { mock, test } from 'node:test';
 
 import { trace } from '@opentelemetry/api';
@@ -47,6 +48,25 @@ test("an error's class, code, stack and causes are recorded", async () => {
   assert.deepEqual(
     (await deadLetters('errors')).map((row) => `${row.error_class}: ${row.error_message}`),
     ['Declined: no', 'PermanentError: gone', 'Error: text', 'Error: undefined'],
+  );
+});
+
+test('the message of a failed fetch includes its cause', async (t) => {
+  const server = createServer((socket) => socket.once('data', () => socket.end()));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const refusals = new AggregateError([new Error('connect ECONNREFUSED ::1:80')]);
+  const { app, job } = await setUp('fetches', async (isRefused) => {
+    if (isRefused) throw new TypeError('fetch failed', { cause: refusals });
+    await fetch(`http://127.0.0.1:${server.address().port}/`);
+  });
+  await job.enqueueBatch(pool, [false, true]);
+
+  await drain(app);
+
+  assert.deepEqual(
+    (await deadLetters('fetches')).map((row) => `${row.error_class}: ${row.error_message}`),
+    ['TypeError: fetch failed: other side closed', 'TypeError: fetch failed: connect ECONNREFUSED ::1:80'],
   );
 });
 
