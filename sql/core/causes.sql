@@ -47,7 +47,7 @@ BEGIN
         RETURN false;
     END IF;
     -- It only introduces the error: it is empty, ends in the middle of a sentence, or counts validation errors.
-    RETURN first_line ~ '^\s*$|[[{(:,]\s*$|^[0-9]+ validation errors? '
+    RETURN first_line ~ '^\s*$|[[{(:,]\s*$|[0-9] validation errors? for '
         -- A response follows it.
         OR left(message, 1000) LIKE ANY (ARRAY[E'%\n{%', E'%\n<%', E'%\n[{%', E'%\n[\n%', '%body: {%'])
             AND message ~* '\n.*(error|message|code|title|detail)';

@@ -76,13 +76,16 @@ def hang(deployment: Deployment) -> None:
 
 
 def webhooks(deployment: Deployment) -> None:
-    """A file of messages meets a rate limit, and a service that is up for 3 s of every 15 s during the first 90 s."""
+    """A file of messages meets a rate limit, and a service that is up for 3 s of every 15 s during the first 45 s.
+
+    The default attempts last 75 s. Longer trouble dead-letters the jobs whose attempts all fall into it.
+    """
     service = deployment.service
     service.rate_limit = RateLimit(20, seconds=1)
     deployment.start_worker()
     deployment.run("send", "hooks", "--file", str(deployment.site.messages))
     deployment.sent.update(map(canonical, deployment.site.messages.read_bytes().splitlines()))
-    for _ in range(6):
+    for _ in range(3):
         sleep(3)
         service.outage = BAD_GATEWAY
         sleep(12)

@@ -77,23 +77,22 @@ async fn outage_dead_letters_no_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn breaker_opens_again_after_each_single_success_of_an_outage() {
-    let fixture =
-        Fixture::new(quick().max_attempts(20).backoff(&Backoff::fixed(Duration::from_millis(200)))).await;
+    let fixture = Fixture::new(quick()).await;
     let answers_once = Arc::new(AtomicBool::new(false));
     let answers = answers_once.clone();
     let flapping = handler_fn(move |_, _| {
         let is_up = answers.swap(false, Ordering::Relaxed);
         async move { if is_up { Ok(()) } else { Err("503 Service Unavailable") } }
     });
-    send(&fixture, "1", 200).await;
+    send(&fixture, "1", 1000).await;
     let worker = fixture.start(flapping, |builder| builder);
 
-    for opening in 1..=3 {
+    for opening in 1..=5 {
         until("the breaker to open", async || openings(&worker.events) == opening).await;
-        answers_once.store(opening < 3, Ordering::Relaxed);
+        answers_once.store(opening < 5, Ordering::Relaxed);
     }
 
-    assert_eq!((fixture.archived().await, fixture.dead().await), (2, 0));
+    assert_eq!((fixture.archived().await, fixture.dead().await), (4, 0));
     worker.stop().await;
 }
 
@@ -244,6 +243,18 @@ async fn bad_messages_are_dead_lettered_after_exactly_max_attempts_runs() {
     let expected: Vec<_> = (1..=12).flat_map(|id| (1..=3).map(move |attempt| (id, attempt))).collect();
     assert_eq!(runs, expected);
     until("the breaker of the empty queue to close", async || open_workers(&fixture).await == 0).await;
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_bad_messages_open_a_recovered_breaker_only_a_few_times() {
+    let fixture = Fixture::new(quick().max_attempts(100)).await;
+    let worker = open_breaker(&fixture, 1000).await;
+
+    send(&fixture, "true", 100).await;
+    until("the good ones to be done", async || fixture.archived().await == 100).await;
+
+    assert!(openings(&worker.events) <= 10, "{} openings", openings(&worker.events));
     worker.stop().await;
 }
 

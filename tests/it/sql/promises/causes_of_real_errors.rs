@@ -128,8 +128,10 @@ async fn assert_one_cause_each(random: &mut StdRng, templates: &[String], sample
 async fn each_real_error_is_one_cause() {
     let message = |line| serde_json::from_str::<Value>(line).unwrap()["message"].as_str().unwrap().to_owned();
     let templates: Vec<String> = ERRORS.lines().map(message).collect();
+    let prefixed: Vec<String> = templates.iter().map(|template| format!("status 500: {template}")).collect();
 
     assert_one_cause_each(&mut random(), &templates, 60).await;
+    assert_one_cause_each(&mut random(), &prefixed, 20).await;
 }
 
 #[tokio::test]

@@ -6,9 +6,10 @@
 //! message fails that became due no earlier than their first retry. Messages are read in order of their due time, so
 //! all earlier messages have run by then.
 //!
-//! A service can recover briefly and fail again. Every waiting message has then had its first attempt, so failed
-//! retries count too for a while after a success has closed the breaker.
+//! A service can recover briefly and fail again. So for a while after a success has closed the breaker, failed retries
+//! count too, and a series of failures is enough. Otherwise each recovery would cost every waiting message an attempt.
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, Utc};
@@ -17,8 +18,10 @@ use crate::message::MessageId;
 
 /// How many different messages must have failed, so that a few messages that keep failing never open the breaker.
 const MIN_FAILED_MESSAGES: usize = 10;
-/// How long failed retries count after a success has closed the breaker. Otherwise only first attempts count.
+/// How long the breaker opens more readily after a success has closed it.
 const RELAPSE_WINDOW: Duration = Duration::from_secs(600);
+/// If one of this many probes succeeds, the service was probably up. The first two try both ends of the backlog.
+const FALSE_ALARM_PROBES: u32 = 2;
 /// The time between two probes, for a queue with one worker.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// With several workers, `PROBE_INTERVAL` is multiplied by their number, up to this factor. It is limited because a
@@ -33,13 +36,21 @@ pub(crate) const OVERDUE_AFTER: Duration = MAX_DELAY.saturating_sub(Duration::fr
 #[derive(Debug, Default)]
 pub(crate) struct Breaker {
     last_success: Option<Instant>,
-    /// When a success last closed the breaker.
-    recovered_at: Option<Instant>,
-    /// The messages whose failures count, up to `MIN_FAILED_MESSAGES`.
-    failed_ids: Vec<MessageId>,
+    recovery: Option<Recovery>,
+    /// The messages whose failures count, up to the number that opens the breaker.
+    failed_ids: HashSet<MessageId>,
     /// When the first of them was due again, by the database's clock.
     due_again: Option<DateTime<Utc>>,
     open: Option<Open>,
+}
+
+/// The last time that a success closed the breaker.
+#[derive(Debug, Clone, Copy)]
+struct Recovery {
+    at: Instant,
+    /// How many failed messages open the breaker again. Each false alarm doubles it, so that a long series of bad
+    /// messages holds up the good ones only a few times.
+    max_failed: usize,
 }
 
 /// The state of an open breaker.
@@ -47,7 +58,7 @@ pub(crate) struct Breaker {
 struct Open {
     since: Instant,
     next_probe: Instant,
-    is_newest_next: bool,
+    probe_ct: u32,
     /// Set by each probe, and cleared by a read that finds no overdue message.
     may_have_overdue: bool,
 }
@@ -67,7 +78,9 @@ impl Breaker {
     /// failure opens the breaker.
     pub(crate) fn fails(&mut self, due: DateTime<Utc>, now: Instant) -> bool {
         let have_all_run = self.due_again.is_some_and(|again| due >= again);
-        let opens = self.open.is_none() && self.failed_ids.len() >= MIN_FAILED_MESSAGES && have_all_run;
+        let failed_ct = self.failed_ids.len();
+        let is_relapse = self.recent_recovery(now).is_some_and(|recovery| failed_ct >= recovery.max_failed);
+        let opens = self.open.is_none() && (is_relapse || (failed_ct >= MIN_FAILED_MESSAGES && have_all_run));
         if opens {
             self.open(now, now + PROBE_INTERVAL);
         }
@@ -76,20 +89,24 @@ impl Breaker {
 
     /// Opens the breaker, and schedules its first probe.
     pub(crate) fn open(&mut self, now: Instant, next_probe: Instant) {
-        self.open = Some(Open { since: now, next_probe, is_newest_next: false, may_have_overdue: true });
+        self.open = Some(Open { since: now, next_probe, probe_ct: 0, may_have_overdue: true });
     }
 
     /// Returns whether a failure of the attempt with this number counts toward opening the breaker.
     pub(crate) fn counts(&self, attempt: i32, now: Instant) -> bool {
-        attempt == 1 || self.recovered_at.is_some_and(|recovered| now < recovered + RELAPSE_WINDOW)
+        attempt == 1 || self.recent_recovery(now).is_some()
+    }
+
+    fn recent_recovery(&self, now: Instant) -> Option<Recovery> {
+        self.recovery.filter(|recovery| now < recovery.at + RELAPSE_WINDOW)
     }
 
     /// Counts a message whose failed attempt started at `began`. If another attempt has succeeded since then, the
     /// message itself is at fault, and is not counted.
     pub(crate) fn count_failure(&mut self, id: MessageId, began: Instant) {
-        let is_needed = self.failed_ids.len() < MIN_FAILED_MESSAGES && !self.failed_ids.contains(&id);
-        if is_needed && self.last_success.is_none_or(|success| began > success) {
-            self.failed_ids.push(id);
+        let needed = self.recent_recovery(began).map_or(MIN_FAILED_MESSAGES, |recovery| recovery.max_failed);
+        if self.failed_ids.len() < needed && self.last_success.is_none_or(|success| began > success) {
+            self.failed_ids.insert(id);
         }
     }
 
@@ -100,9 +117,15 @@ impl Breaker {
 
     /// Handles a success, which closes the breaker. Returns how long it was open, if it was.
     pub(crate) fn succeeds(&mut self, now: Instant) -> Option<Duration> {
-        let recovered_at = if self.is_open() { Some(now) } else { self.recovered_at };
+        let recovery = match (self.open, self.recent_recovery(now)) {
+            (None, earlier) => earlier,
+            (Some(open), Some(earlier)) if open.probe_ct <= FALSE_ALARM_PROBES => {
+                Some(Recovery { at: now, max_failed: earlier.max_failed.saturating_mul(2) })
+            }
+            (Some(_), _) => Some(Recovery { at: now, max_failed: MIN_FAILED_MESSAGES }),
+        };
         let open_for = self.reset(now);
-        self.recovered_at = recovered_at;
+        self.recovery = recovery;
         open_for
     }
 
@@ -134,7 +157,7 @@ impl Breaker {
     pub(crate) fn permit(&self, now: Instant) -> Option<Permit> {
         self.open.map(|open| {
             if open.next_probe <= now {
-                Permit::Probe { is_newest: open.is_newest_next, open_for: now - open.since }
+                Permit::Probe { is_newest: open.probe_ct % 2 == 1, open_for: now - open.since }
             } else {
                 Permit::Overdue
             }
@@ -145,9 +168,9 @@ impl Breaker {
     pub(crate) fn after_read(&mut self, permit: Permit, found: usize, pollers: u32, now: Instant) {
         let Some(open) = &mut self.open else { return };
         match permit {
-            Permit::Probe { is_newest, .. } => {
+            Permit::Probe { .. } => {
                 open.next_probe = now + PROBE_INTERVAL * pollers.clamp(1, MAX_INTERVAL_FACTOR);
-                open.is_newest_next = !is_newest;
+                open.probe_ct = open.probe_ct.wrapping_add(1);
                 open.may_have_overdue = true;
             }
             Permit::Overdue => open.may_have_overdue = found > 0,
@@ -171,7 +194,7 @@ mod tests {
         let mut breaker = Breaker::default();
         for index in 0..first_failures {
             assert!(!breaker.fails(at(0), Instant::now()));
-            breaker.count_failure(MessageId::from(index), Instant::now());
+            breaker.count_failure(index, Instant::now());
             breaker.retry_is_due(at(5 + index % 2));
         }
         breaker
@@ -224,7 +247,7 @@ mod tests {
         breaker.succeeds(began + Duration::from_millis(1));
 
         for id in 0..100 {
-            breaker.count_failure(MessageId::from(id), began);
+            breaker.count_failure(id, began);
             breaker.retry_is_due(at(5));
         }
 
@@ -264,15 +287,36 @@ mod tests {
         let now = Instant::now();
         let mut breaker = opened(now);
         breaker.succeeds(now);
-        breaker.retry_is_due(at(15));
 
         for id in (0..9).cycle().take(100) {
-            breaker.count_failure(MessageId::from(id), now + SECOND);
+            breaker.count_failure(id, now + SECOND);
             assert!(!breaker.fails(at(15), now + SECOND));
         }
-        breaker.count_failure(MessageId::from(9), now + SECOND);
+        breaker.count_failure(9, now + SECOND);
 
         assert!(breaker.fails(at(15), now + SECOND));
+    }
+
+    #[test]
+    fn false_alarm_doubles_the_failures_that_reopen_it_until_an_outage_lasts() {
+        let mut now = Instant::now();
+        let mut breaker = opened(now);
+
+        for (probe_ct, needed) in [(1, 10), (1, 20), (2, 40), (3, 10)] {
+            for _ in 0..probe_ct {
+                now += SECOND;
+                read(&mut breaker, now, 1, 1);
+            }
+            breaker.succeeds(now);
+            now += SECOND;
+
+            let opened_by = (1..100).find(|&id| {
+                breaker.count_failure(id, now);
+                breaker.fails(at(0), now)
+            });
+
+            assert_eq!(opened_by, Some(needed));
+        }
     }
 
     #[test]
