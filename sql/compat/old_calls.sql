@@ -29,7 +29,7 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT p.after_ready_at FROM vtq._untried_position($1, false) AS p
+    SELECT p.after_ready_at FROM vtq._probe_position($1, false) AS p
 $$;
 
 -- vtq._held_keys: the keys that messages hold, so that a worker knows them even after a message is cancelled.

@@ -6,10 +6,10 @@
 --   queue       queue name
 --   worker_id   the worker's row in vtq._worker
 --   open_for    how long the breaker has been open
---   is_newest   as in vtq._untried_position
+--   is_newest   as in vtq._probe_position
 --   horizon     the longest that the breaker delays a message
 --   returns  is_enabled: the queue option circuit_breaker · has_messages: whether any message is in flight or due within
---            the horizon · after_ready_at, after_msg_id: as in vtq._untried_position
+--            the horizon · after_ready_at, after_msg_id: as in vtq._probe_position
 --   writes   vtq._worker, unless the breaker is already published
 --   index    _<queue>_line
 --   raises   VT001
@@ -48,7 +48,7 @@ BEGIN
         )
     $sql$, queue) INTO has_messages USING setting.priorities, at + horizon;
     SELECT p.after_ready_at, p.after_msg_id INTO after_ready_at, after_msg_id
-    FROM vtq._untried_position(queue, is_newest) AS p;
+    FROM vtq._probe_position(queue, is_newest) AS p;
     UPDATE vtq._worker AS w
     SET open_breakers = w.open_breakers || jsonb_build_object(queue, vtq._iso(at - open_for))
     WHERE w.worker_id = _breaker_probe.worker_id AND NOT w.open_breakers ? queue;
@@ -65,14 +65,15 @@ AS $$
     UPDATE vtq._worker AS w SET open_breakers = w.open_breakers - $1 WHERE w.worker_id = $2
 $$;
 
--- vtq._untried_position: the read positions that lead to a ready message that has never run.
+-- vtq._probe_position: the read positions that lead to a ready message that is a good probe.
 --   queue       queue name
---   is_newest   true: the message that became due last, in any priority level · false: the one that a read reaches first
+--   is_newest   true: of the messages with the fewest attempts, the one that became due last, in any priority level ·
+--               false: of those that have never run, the one that a read reaches first
 --   returns  the arguments of vtq.read that have the same names; null if there is no such message
 --   index    _<queue>_line
 -- Probes prefer these messages for two reasons. A message that would succeed must not wait behind thousands of retries,
--- and a first attempt is the one that a message can best afford to lose.
-CREATE OR REPLACE FUNCTION vtq._untried_position(
+-- and a message with few attempts can best afford to lose one.
+CREATE OR REPLACE FUNCTION vtq._probe_position(
     queue text,
     is_newest boolean,
     OUT after_ready_at timestamptz[],
@@ -89,31 +90,37 @@ AS $$
 DECLARE
     at timestamptz := clock_timestamp();
     setting vtq._queue := vtq._setting(queue);
+    is_untried boolean;
 BEGIN
-    EXECUTE format($sql$
-        WITH chosen AS MATERIALIZED (
-            SELECT l.priority, candidate.ready_at, candidate.msg_id
-            FROM unnest($1) WITH ORDINALITY AS l (priority, position)
-            CROSS JOIN LATERAL (
-                SELECT m.ready_at, m.msg_id
-                FROM vtq.%1$I AS m
-                WHERE m.priority = l.priority AND m.ready_at BETWEEN vtq._low_water_at(%1$L, l.priority) AND $2
-                    AND vtq._attempt(m) = 0 AND vtq._state(m, %1$L, $3, $2) = 'ready'
-                ORDER BY m.ready_at %2$s, m.msg_id %2$s
+    FOREACH is_untried IN ARRAY ARRAY[true, false] LOOP
+        EXECUTE format($sql$
+            WITH chosen AS MATERIALIZED (
+                SELECT l.priority, candidate.ready_at, candidate.msg_id
+                FROM unnest($1) WITH ORDINALITY AS l (priority, position)
+                CROSS JOIN LATERAL (
+                    SELECT m.ready_at, m.msg_id, vtq._attempt(m) AS attempt
+                    FROM vtq.%1$I AS m
+                    WHERE m.priority = l.priority AND m.ready_at BETWEEN vtq._low_water_at(%1$L, l.priority) AND $2
+                        AND vtq._state(m, %1$L, $3, $2) = 'ready'
+                    %4$s m.ready_at %2$s, m.msg_id %2$s
+                    LIMIT 1
+                ) AS candidate
+                ORDER BY candidate.attempt, %3$s
                 LIMIT 1
-            ) AS candidate
-            ORDER BY %3$s
-            LIMIT 1
-        )
-        -- A position of the current time skips the messages of the other levels.
-        SELECT array_agg(CASE l.priority WHEN c.priority THEN c.ready_at ELSE $2 END ORDER BY l.position),
-            array_agg(CASE l.priority WHEN c.priority THEN c.msg_id - 1 END ORDER BY l.position)
-        FROM chosen AS c
-        CROSS JOIN unnest($1) WITH ORDINALITY AS l (priority, position)
-    $sql$, queue,
-        CASE WHEN is_newest THEN 'DESC' ELSE 'ASC' END,
-        CASE WHEN is_newest THEN 'candidate.ready_at DESC, candidate.msg_id DESC' ELSE 'l.position' END
-    ) INTO after_ready_at, after_msg_id USING setting.priorities, at, setting.max_attempts::integer;
+            )
+            -- A position of the current time skips the messages of the other levels.
+            SELECT array_agg(CASE l.priority WHEN c.priority THEN c.ready_at ELSE $2 END ORDER BY l.position),
+                array_agg(CASE l.priority WHEN c.priority THEN c.msg_id - 1 END ORDER BY l.position)
+            FROM chosen AS c
+            CROSS JOIN unnest($1) WITH ORDINALITY AS l (priority, position)
+        $sql$, queue,
+            CASE WHEN is_newest THEN 'DESC' ELSE 'ASC' END,
+            CASE WHEN is_newest THEN 'candidate.ready_at DESC, candidate.msg_id DESC' ELSE 'l.position' END,
+            -- The first form needs no sort, and ends at its first match.
+            CASE WHEN is_untried THEN 'AND vtq._attempt(m) = 0 ORDER BY' ELSE 'ORDER BY vtq._attempt(m),' END
+        ) INTO after_ready_at, after_msg_id USING setting.priorities, at, setting.max_attempts::integer;
+        EXIT WHEN after_ready_at IS NOT NULL OR NOT is_newest;
+    END LOOP;
 END;
 $$;
 

@@ -7,7 +7,7 @@ use crate::sql::session::Session;
 /// The ids that a read returns at the positions of the next probe.
 async fn probe(s: &Session, is_newest: bool) -> Value {
     s.rows(&format!(
-        "SELECT r.msg_id FROM vtq._untried_position('q', {is_newest}) AS p,
+        "SELECT r.msg_id FROM vtq._probe_position('q', {is_newest}) AS p,
             vtq.read('q', NULL, 1, p.after_ready_at, p.after_msg_id) AS r"
     ))
     .await
@@ -50,6 +50,19 @@ async fn probes_find_untried_messages_between_retries() {
 
     assert_eq!(s.row("SELECT vtq._untried('q') AS positions").await, json!({"positions": null}));
     assert_eq!(probe(&s, true).await, json!([{"msg_id": 1}]));
+}
+
+#[tokio::test]
+async fn newest_probe_takes_the_latest_retry_with_the_fewest_attempts() {
+    let s = Session::with_queue("{}").await;
+    let fail =
+        |qty| format!("SELECT vtq.fail('q', msg_id, read_ct, 'x', '0') FROM vtq.read('q', qty => {qty})");
+    s.run("SELECT vtq.send_batch('q', '{1,2,3,4}')").await;
+    s.run(&fail(4)).await;
+    s.run(&fail(1)).await;
+
+    assert_eq!(probe(&s, true).await, json!([{"msg_id": 4}]));
+    assert_eq!(probe(&s, false).await, json!([{"msg_id": 2}]));
 }
 
 #[tokio::test]

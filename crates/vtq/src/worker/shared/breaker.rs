@@ -67,7 +67,7 @@ struct Open {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permit {
     /// One message, if possible one that has never run. Probes alternate between the oldest and the newest of those, so
-    /// that a backlog of bad messages does not hide a good message that was just sent.
+    /// that a backlog of bad messages does not hide a good message that was just sent, or has just failed once.
     Probe { is_newest: bool, open_for: Duration },
     /// The messages that have been due for [`OVERDUE_AFTER`].
     Overdue,
