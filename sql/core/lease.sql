@@ -40,8 +40,8 @@ $$;
 --   queue               queue name; a rename is followed
 --   msg_ids, read_cts   the leases; these and the following arrays are paired by position, and begin at 1
 --   actions             fail, defer, suspend or dead_letter, as the public function of that name · back_off: fail, and
---                       wait for the longer of the wait and the backoff · exhaust: keep a message that cannot be
---                       dead-lettered; see vtq._fail_without_dlq
+--                       wait for the longer of the wait and the backoff, which is at most a tenth of the time until a
+--                       deadline · exhaust: keep a message that cannot be dead-lettered; see vtq._fail_without_dlq
 --   errors, waits, reasons   the arguments of that function; the waits are already checked
 --   holder              as in vtq.ack
 --   returns  outcomes, vts: for each, the result of that function

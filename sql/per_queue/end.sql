@@ -100,10 +100,10 @@ BEGIN
                     shortest := vtq._backoff_delay(backoff, greatest(lease.attempt, 1), 0);
                     spread := vtq._backoff_delay(backoff, greatest(lease.attempt, 1), 1) - shortest;
                 END IF;
-                due := greatest(due, at + shortest + spread * random());
-                IF due >= deadline AND lease.action = 'back_off' THEN
-                    -- The wait alone may still allow another attempt.
-                    due := at + waits[i];
+                due := at + shortest + spread * random();
+                IF lease.action = 'back_off' THEN
+                    -- The wait alone may meet the deadline, so the backoff must leave most of the time for the attempts.
+                    due := greatest(at + waits[i], least(due, at + (nullif(deadline, 'infinity') - at) / 10));
                 ELSIF due >= deadline AND backoff ->> 'on_deadline' = 'clamp' THEN
                     due := coalesce(vtq._last_attempt_at(deadline, lease.enqueued_at, at), due);
                 END IF;

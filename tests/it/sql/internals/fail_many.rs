@@ -111,18 +111,18 @@ async fn a_large_batch_with_a_rejected_failure_changes_nothing() {
 }
 
 #[tokio::test]
-async fn back_off_waits_for_the_longer_delay_unless_only_its_own_meets_the_deadline() {
+async fn back_off_waits_for_the_longer_delay_but_leaves_time_before_a_deadline() {
     let options = r#"{"max_attempts": 2, "backoff": {"kind": "fixed", "base": 600, "jitter": "none"}}"#;
     let s = Session::with_queue(options).await;
     s.run(
         "SELECT vtq.send_batch('q', '{1,2}');
-        SELECT vtq.send('q', '0', expires_at => now() + '5 min') FROM generate_series(3, 4);
+        SELECT vtq.send('q', '0', expires_at => now() + '601 s') FROM generate_series(3, 4);
         SELECT vtq.send('q', '5', max_attempts => 1);
         SELECT vtq.read('q', qty => 5)",
     )
     .await;
     let deliveries: Value = (1..)
-        .zip([60, 3600, 60, 400, 60])
+        .zip([60, 3600, 90, 700, 60])
         .map(|(id, wait)| json!({"msg_id": id, "read_ct": 1, "verb": "back_off", "wait": wait, "error": "busy"}))
         .collect();
     let back_off = format!(
@@ -135,7 +135,7 @@ async fn back_off_waits_for_the_longer_delay_unless_only_its_own_meets_the_deadl
     assert_eq!(s.values::<String>(&back_off).await, ["retry", "retry", "retry", "dead", "dead"]);
 
     let repeated = s.values::<String>(&back_off).await;
-    assert_eq!(repeated, ["retry 00:10:00", "retry 01:00:00", "retry 00:01:00", "dead", "dead"]);
+    assert_eq!(repeated, ["retry 00:10:00", "retry 01:00:00", "retry 00:01:30", "dead", "dead"]);
 }
 
 #[tokio::test]
