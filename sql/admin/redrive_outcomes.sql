@@ -25,9 +25,8 @@ DECLARE
     max_in_progress CONSTANT integer := 200;
     -- How many of the latest retried messages are compared, and how many pending ones are followed.
     max_followed CONSTANT integer := 1000;
-    -- How long the redrive waits without any outcome for retries that could stop it, and for those that cannot.
-    verdict_patience CONSTANT interval := '10 minutes';
-    count_patience CONSTANT interval := '2 minutes';
+    -- How long the redrive waits without any outcome for retries that could stop it.
+    patience interval := '10 minutes';
     pending_ids CONSTANT bigint[] := redrive.pending_ids;
     places CONSTANT integer[] := array_positions(redrive.recent_failures, NULL);
     unplaced_ct CONSTANT integer := cardinality(pending_ids) - cardinality(places);
@@ -70,9 +69,13 @@ BEGIN
 
     -- While the messages that are being retried could still stop the redrive, it retries no further dead letters.
     failed_places := array_positions(redrive.recent_failures, true);
+    IF array_position(redrive.recent_failures, false) IS NULL THEN
+        -- Nothing has completed, so the cause is probably not fixed. An open breaker would delay the outcomes for long.
+        patience := '1 minute';
+    END IF;
     is_in_doubt := vtq._has_too_many_failures(failed_places || retrying_places, redrive.max_failures);
     IF redrive.state = 'running' AND is_in_doubt
-        AND (vtq._has_too_many_failures(failed_places, redrive.max_failures) OR at > progress_at + verdict_patience)
+        AND (vtq._has_too_many_failures(failed_places, redrive.max_failures) OR at > progress_at + patience)
     THEN
         redrive.state := 'stopped';
         redrive.stop_reason := 'too_many_failures';
@@ -84,12 +87,35 @@ BEGIN
     END;
     may_end := redrive.pending_ids = retrying_ids AND NOT is_in_doubt;
     IF may_end AND retrying_ids <> '{}' THEN
-        EXECUTE format(
-            'SELECT NOT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND coalesce(vtq._due_at(m) < $2, true))', redrive.queue
-        ) INTO may_end USING retrying_ids, progress_at + count_patience;
+        may_end := NOT vtq._is_attempt_near(redrive.queue, retrying_ids, at, progress_at + interval '2 minutes');
     END IF;
     redrive.pending_ids := redrive.pending_ids[cardinality(redrive.pending_ids) - max_followed + 1:];
     redrive.recent_failures := redrive.recent_failures[cardinality(redrive.recent_failures) - max_followed + 1:];
+END;
+$$;
+
+-- vtq._is_attempt_near: whether one of these messages is running, or can be expected to run before a time.
+--   at       the current time
+--   index    primary key
+-- A message that has been due for ten seconds may have no worker.
+CREATE OR REPLACE FUNCTION vtq._is_attempt_near(queue text, msg_ids bigint[], at timestamptz, until timestamptz)
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    is_near boolean;
+BEGIN
+    EXECUTE format($sql$
+        SELECT $2 < $3 AND EXISTS (
+            SELECT FROM vtq.%I AS m
+            WHERE m.msg_id = ANY ($1) AND (vtq._is_in_flight(m, $2) OR vtq._due_at(m) BETWEEN $2 - interval '10 s' AND $3)
+        )
+    $sql$, queue) INTO is_near USING msg_ids, at, until;
+    RETURN is_near;
 END;
 $$;
 

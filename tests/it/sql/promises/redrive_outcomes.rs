@@ -112,14 +112,28 @@ async fn redrive_ends_without_a_distant_retry_that_cannot_stop_it_and_still_coun
 }
 
 #[tokio::test]
-async fn redrive_stops_after_ten_minutes_without_an_outcome_of_too_many_failed_messages() {
-    let s = started(300, 5).await;
-    work(&s, "true", "1 day").await;
+async fn redrive_ends_without_a_retry_that_no_worker_takes() {
+    let s = started(10, 5).await;
+    work(&s, "msg_id = 3", "1 min").await;
+    assert_eq!(step(&s).await, "running: 10 sent, 9 done, 0 failed");
 
-    pass_time(&s, "9 min").await;
-    assert_eq!(step(&s).await, "running: 200 sent, 0 done, 0 failed");
-    pass_time(&s, "2 min").await;
-    assert_eq!(step(&s).await, "too_many_failures: 200 sent, 0 done, 0 failed");
+    s.run("UPDATE vtq.q SET ready_at = now() - interval '11 s', vt = now() - interval '11 s'").await;
+
+    assert_eq!(step(&s).await, "finished: 10 sent, 9 done, 0 failed");
+}
+
+#[tokio::test]
+async fn held_redrive_stops_without_an_outcome_and_sooner_if_nothing_has_completed() {
+    for (fails, done, patient_for) in [("true", 0, "0"), ("msg_id > 1", 1, "9 min")] {
+        let s = started(300, 5).await;
+        work(&s, fails, "1 day").await;
+        step(&s).await;
+
+        pass_time(&s, patient_for).await;
+        assert_eq!(step(&s).await, format!("running: 200 sent, {done} done, 0 failed"));
+        pass_time(&s, "61 s").await;
+        assert_eq!(step(&s).await, format!("too_many_failures: 200 sent, {done} done, 0 failed"));
+    }
 }
 
 #[tokio::test]

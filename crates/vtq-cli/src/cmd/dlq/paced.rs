@@ -66,6 +66,9 @@ fn table(redrives: &[RedriveStatus]) -> Table {
 fn describe(redrive: &RedriveStatus) -> String {
     match (redrive.state, redrive.stop_reason) {
         (_, Some(RedriveStopReason::TrialFailed)) => "stopped because the trial failed",
+        (_, Some(RedriveStopReason::TooManyFailures)) if Some(redrive.failed) < redrive.max_failures => {
+            "stopped after too many failures of messages that have attempts left"
+        }
         (_, Some(RedriveStopReason::TooManyFailures)) => "stopped after too many failures",
         (_, Some(RedriveStopReason::Error)) => {
             return format!("stopped by an error: {}", clean(redrive.error.as_deref().unwrap_or_default()));

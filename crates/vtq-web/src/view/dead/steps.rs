@@ -241,6 +241,7 @@ fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
     let outcomes = html! {
         @if redrive.counts_outcomes() {
             (count(status.done)) " completed, " @if status.failed == 0 { "none" } @else { (count(status.failed)) } " failed again. "
+            @if status.pending > 0 && redrive.phase != Phase::Trying { (view::are(status.pending)) " pending. " }
         }
     };
     match &redrive.phase {
