@@ -40,7 +40,7 @@ impl Failed<'_> {
             Some(line) => Some(line.strip_prefix(STATUS_LINE)?.split(' ').next()?),
             None => None,
         };
-        if self.stdout.is_empty() || !self.has_printed_body(status) {
+        if self.stdout.is_empty() || !self.prints_only_the_body() {
             return None;
         }
         let body = title(self.stdout).unwrap_or(self.stdout);
@@ -52,20 +52,12 @@ impl Failed<'_> {
         Some(ErrorInfo { message: Some(message), detail, ..ErrorInfo::default() })
     }
 
-    /// A script hides its options, and with `--fail` its output is a log or an earlier response. So that output must be
-    /// one document that mentions an error.
-    fn has_printed_body(&self, status: Option<&str>) -> bool {
-        if self.command.contains("--fail-with-body") {
-            return true;
-        }
-        let text = self.stdout;
-        let is_json =
-            text.starts_with(['{', '[']) && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-        let is_markup = text.starts_with('<') && text.ends_with('>');
-        let has_status =
-            |status| text.split(|letter: char| !letter.is_alphanumeric()).any(|word| word == status);
-        (is_json || is_markup)
-            && (text.to_ascii_lowercase().contains("error") || status.is_some_and(has_status))
+    /// The output of any other program may be a log, a payload or an earlier response, which can contain secrets.
+    fn prints_only_the_body(&self) -> bool {
+        let mut words = self.command.split_whitespace();
+        let is_curl = words.next().is_some_and(|program| program.rsplit('/').next() == Some("curl"));
+        let has_one_curl = self.command.matches("curl ").count() == 1;
+        is_curl && has_one_curl && words.any(|word| word == "--fail-with-body")
     }
 }
 
@@ -109,15 +101,16 @@ mod tests {
     }
 
     #[test]
-    fn output_of_a_script_is_a_response_only_if_it_is_an_error_document() {
+    fn output_of_other_commands_is_not_a_response() {
         let line = format!("{STATUS_LINE}402");
-        let message = |stdout| message("./charge", Some(&line), stdout);
 
-        for body in [DECLINED, r#"{"status": 402}"#, "<Error><Code>Declined</Code></Error>"] {
-            assert_eq!(message(body), Some(format!("HTTP 402: {body}")));
-        }
-        for other in ["charging order 7", "[INFO] no error so far", r#"{"token": "a402b"}"#] {
-            assert_eq!(message(other), None, "{other}");
+        for command in [
+            "./charge",
+            "curl -f $URL",
+            "echo 7; curl --fail-with-body $URL",
+            "curl $A && curl --fail-with-body $B",
+        ] {
+            assert_eq!(message(command, Some(&line), DECLINED), None, "{command}");
         }
     }
 }

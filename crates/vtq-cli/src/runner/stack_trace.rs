@@ -13,6 +13,9 @@ use self::languages::{
 use super::curl::without_meter;
 use super::run_result::short;
 
+/// A longer JSON document is treated as separate lines, because the end that a cut would remove may name the error.
+const MAX_DOCUMENT_BYTES: usize = 8 * 1024;
+
 /// Scans output line by line, in bounded memory.
 #[derive(Debug, Default)]
 pub(super) struct Finder {
@@ -70,7 +73,8 @@ impl Finder {
 
     /// Collects an indented JSON document, because different errors often have the same last field.
     fn follow_document(&mut self, line: &str) {
-        let extended = self.document.take().map(|start| short(&format!("{start}\n{line}")));
+        let extended = self.document.take().map(|start| start + "\n" + line);
+        let extended = extended.filter(|document| document.len() <= MAX_DOCUMENT_BYTES);
         match (line, extended) {
             ("{" | "[", _) => self.document = Some(line.to_owned()),
             ("}" | "]", Some(document)) => self.last = Some(document),

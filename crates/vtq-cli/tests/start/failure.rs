@@ -44,8 +44,11 @@ async fn error_of_curl_has_the_body_of_the_response() {
     let body = "{\n  \"error\": {\n    \"code\": \"card_declined\"\n  }\n}";
     let id = send_with_output(&world, "1", body).await;
     let line = "curl: (22) The requested URL returned error: 402";
+    let curl = world.path("curl");
+    std::fs::write(&curl, format!("#!/bin/sh\ncat output-$VTQ_MSG_ID; echo '{line}' >&2; exit 22")).unwrap();
+    std::fs::set_permissions(&curl, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
 
-    world.once(&["--exec", &format!("cat output-$VTQ_MSG_ID; echo '{line}' >&2; exit 22")]).await;
+    world.once(&["--exec", "./curl -sS --fail-with-body $URL"]).await;
 
     let attempt = world.attempt(id).await;
     assert_eq!((&attempt["error_class"], &attempt["error_code"]), (&"exit 22".into(), &"exit-22".into()));

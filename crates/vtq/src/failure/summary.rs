@@ -23,7 +23,9 @@ fn joined(text: &str) -> String {
     let mut joined = lines.next().unwrap_or_default().trim().to_owned();
     // Python prints the error below its frames.
     if joined.contains("Traceback (most recent call last)") {
-        return lines.next_back().map_or(joined, str::to_owned);
+        let mut error: Vec<&str> = lines.rev().take_while(|line| !line.starts_with("  ")).collect();
+        error.reverse();
+        return if error.is_empty() { joined } else { error.join("; ") };
     }
     let is_frame = |line: &str| line.starts_with([' ', '\t']) && line.trim_start().starts_with("at ");
     for line in lines.take_while(|line| !is_frame(line)) {
@@ -80,6 +82,7 @@ mod tests {
         for (text, summary) in [
             ("\n timed out\n at main.rs:1", "timed out"),
             ("Traceback (most recent call last):\n  File x\nKeyError: 7\n", "KeyError: 7"),
+            ("Traceback (most recent call last):\n  File x\nTaken: key\nDETAIL: 7", "Taken: key; DETAIL: 7"),
             ("\nInvalid `update()` invocation:\n\n\nNot found.", "Invalid `update()` invocation: Not found."),
             (
                 "1 validation error\ncurrency\n  Field required",

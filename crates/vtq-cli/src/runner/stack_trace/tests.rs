@@ -223,6 +223,9 @@ fn indented_json_at_the_end_is_the_whole_message() {
     let json = "{\n  \"error\": {\n    \"code\": \"card_declined\",\n    \"type\": \"card_error\"\n  }\n}";
 
     assert_found("JSON", &format!("charging order 7\n{json}"), "-", json);
+    let long = |lines| format!("{{\n{}  \"reason\": \"declined\"\n}}", "  \"item\": 1,\n".repeat(lines));
+    assert_found("long JSON", &long(200), "-", &long(200));
+    assert_found("very long JSON", &long(2000), "-", "\"reason\": \"declined\"");
     assert_found("a later line", &format!("{json}\ncannot charge"), "-", "cannot charge");
     assert_found("an error line", &format!("error: cannot charge\n{json}"), "-", "error: cannot charge");
 }
