@@ -68,13 +68,14 @@ DECLARE
     -- response after 4 KiB without a mark, and other errors after 1000 characters or more.
     max_length CONSTANT integer := CASE
         WHEN octet_length(message) > 4000 AND right(rtrim(message, E' \r\n'), 1) NOT IN ('}', ']', '>') THEN 1500
-        WHEN length(message) >= 1000 AND right(message, 1) = '…' THEN 600
+        WHEN length(message) >= 1000 AND right(message, 1) = '…' THEN 800
         ELSE length(message)
     END;
     is_short_line CONSTANT boolean := length(message) <= 300 AND strpos(message, chr(10)) = 0;
     assignment CONSTANT text := '[\\"'' ]*[:=>][\\"'' ]*';
-    -- Matches a code of any length that is the value of a key, and a short one in a sentence.
-    code_pattern CONSTANT text := '\m(?:error|err|status|result|response)?[-_]?(?:sub)?code' || assignment || '[a-z_.-]*[0-9][a-z0-9_.-]*'
+    -- Matches any value of a key such as errorCode, a number under "code", and a short code in a sentence.
+    code_pattern CONSTANT text := '\m(?:error|err|status|result|response)[-_]?(?:sub)?code' || assignment || '[a-z_.-]*[0-9][a-z0-9_.-]*'
+        || '|\mcode' || assignment || '[0-9][0-9.-]*\M'
         || '|\m(?:status|code|http|http/[0-9.]+|error|exit|signal|errno|sqlstate)[\\"'' :=>(]{1,5}[a-z]?[0-9]{1,5}(?![a-z0-9_-])';
     line text := message;
     masked text;
@@ -84,9 +85,13 @@ BEGIN
     IF strpos(line, 'input_value=') > 0 THEN
         line := regexp_replace(line, 'input_value=[^\n]*, input_type=', '', 'g');
     END IF;
+    -- A response may include its Date header.
+    IF strpos(line, ' GMT') > 0 THEN
+        line := regexp_replace(line, '[A-Z][a-z]{2}, [0-9]{2} [A-Z][a-z]{2} ', '', 'g');
+    END IF;
     -- The key identifies these IDs, whatever their form.
     IF line ~ '(Id|ID|[-_]id)[\\"'':=> ]' THEN
-        line := regexp_replace(line, '((?:request|trace|correlation|host)[-_]?id' || assignment || ')[a-z0-9+/_-]+', '\1' || '0', 'gi');
+        line := regexp_replace(line, '((?:request|trace|correlation|host)[-_]?id' || assignment || ')[a-z0-9+/_-]{12,}', '\1' || '0', 'gi');
     END IF;
     line := vtq._mask_random_ids(replace(line, chr(10), ' '));
     masked := vtq._mask_numbers(line, is_short_line);
@@ -169,7 +174,10 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._is_random(word text)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
+    -- A name consists of syllables. Unless it follows an underscore, it may also have an acronym, and words like "Id" or "Of".
     SELECT word !~ '^_?[a-z]*([A-Z]([aeiouy][a-z]+|[a-z]+[aeiouy][a-z]*))+$'
+        AND word !~ '^([a-z]*[aeiouy][a-z]*)?([A-Z][a-z]*[aeiouy][a-z]*|[AIO][dfnrst]d?)*[A-Z]{0,5}([A-Z][a-z]*[aeiouy][a-z]*|[AIO][dfnrst]d?)*$'
+        -- A path has plain words between its separators.
         AND word !~ '(^|[/_-])[A-Z]?[a-z]{4,}($|[/_-])|(^|/)[a-z]{3}/'
         AND length(word) - length(translate(word, 'acdeilnorstu', '')) <= CASE WHEN starts_with(word, '_') THEN 3 ELSE 1 END
             + length(word) - length(translate(word, 'jkqvwxzJKQVWXYZ', ''))

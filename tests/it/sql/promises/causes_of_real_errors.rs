@@ -41,6 +41,9 @@ const NAMES: &[&str] = &[
     "orderIdIsMissing",
     "parseJSONResponse",
     "userIdIsMissing",
+    "JSONWebKeySet",
+    "getSSHKeyById",
+    "verifyJWTToken",
     "/api/CustomerAccounts/ListPaymentMethods/byOrganizationName",
 ];
 
