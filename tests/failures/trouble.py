@@ -76,18 +76,20 @@ def hang(deployment: Deployment) -> None:
 
 
 def webhooks(deployment: Deployment) -> None:
-    """A file of messages meets a rate limit, and a service that is up for 3 s of every 15 s during the first 45 s.
+    """A file of messages meets a rate limit, and a service that is down for 12 s of every 15 s during the first 45 s.
 
-    The default attempts last 75 s. Longer trouble dead-letters the jobs whose attempts all fall into it.
+    The default attempts last 75 s, so longer trouble dead-letters some jobs. So would a random failure of a last attempt.
     """
     service = deployment.service
     service.rate_limit = RateLimit(20, seconds=1)
+    service.failure_rate = 0
+    service.outage = BAD_GATEWAY
     deployment.start_worker()
     deployment.run("send", "hooks", "--file", str(deployment.site.messages))
     deployment.sent.update(map(canonical, deployment.site.messages.read_bytes().splitlines()))
     for _ in range(3):
-        sleep(3)
         service.outage = BAD_GATEWAY
         sleep(12)
         service.outage = None
+        sleep(3)
     deployment.finish()
