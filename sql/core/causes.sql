@@ -33,7 +33,6 @@ CREATE OR REPLACE FUNCTION vtq._is_structured_error(message text)
 RETURNS boolean
 LANGUAGE plpgsql
 IMMUTABLE
-STRICT
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
@@ -59,7 +58,6 @@ CREATE OR REPLACE FUNCTION vtq._mask_structured_error(message text)
 RETURNS text
 LANGUAGE plpgsql
 IMMUTABLE
-STRICT
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
@@ -112,7 +110,6 @@ CREATE OR REPLACE FUNCTION vtq._mask_numbers(line text, keeps_codes boolean)
 RETURNS text
 LANGUAGE plpgsql
 IMMUTABLE
-STRICT
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
@@ -142,7 +139,6 @@ CREATE OR REPLACE FUNCTION vtq._mask_random_ids(line text)
 RETURNS text
 LANGUAGE plpgsql
 IMMUTABLE
-STRICT
 PARALLEL SAFE
 SET search_path = pg_catalog
 AS $$
@@ -150,7 +146,7 @@ DECLARE
     candidate text;
     parts text[];
 BEGIN
-    IF line !~ '[a-z][A-Z]' THEN
+    IF line IS NULL OR line !~ '[a-z][A-Z]' THEN
         RETURN line;
     END IF;
     FOREACH candidate IN ARRAY ARRAY['[A-Za-z0-9+/_-]{20,}', '_?[A-Za-z]{12,}'] LOOP
@@ -168,8 +164,8 @@ END;
 $$;
 
 -- vtq._is_random: whether a word in mixed case is random, and not a name or a path.
--- Three quarters of a name's letters are among the twelve most frequent ones in lower case. A random word has fewer of
--- those than it has rare letters and changes of case. After an underscore, as in "cus_", an ID is more likely.
+-- Most of a name consists of the twelve most frequent lower-case characters of English. A random word has hardly more of
+-- these than it has rare characters and changes of case. After an underscore, as in "cus_", an ID is more likely.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._is_random(word text)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE

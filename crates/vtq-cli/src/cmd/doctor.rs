@@ -46,9 +46,9 @@ fn table(found: &[Diagnosis]) -> Table {
     table
 }
 
-/// Converts findings to problems, and gives those of queues without a worker their waits.
+/// Converts findings to problems, and adds the wait of each queue that has no worker.
 async fn ranked(vtq: &Vtq, found: &[Diagnosis]) -> Vec<Problem> {
-    // The metrics are those of all shards together, so they cannot rank the findings of one.
+    // The metrics cover all shards together, so they cannot rank one shard's findings.
     let is_ranked = |diagnosis: &Diagnosis| diagnosis.code == "queue.no_worker" && diagnosis.shard.is_none();
     let waits = if found.iter().any(is_ranked) { longest_waits(vtq).await } else { HashMap::new() };
     let with_wait = |diagnosis: &Diagnosis| {

@@ -13,7 +13,7 @@ const DEFAULT_WIDTH: usize = 80;
 pub(super) enum Layout {
     /// All columns, in a format that scripts depend on.
     Piped,
-    /// All columns with their full text, for `--wide`. `width` is that of the terminal, if there is one.
+    /// All columns with their full text, for `--wide`. `width` is the terminal's, if there is one.
     Wide { width: Option<usize> },
     /// What fits a terminal. Timestamps become ages if `now` is set.
     Fitted { width: usize, now: Option<DateTime<Utc>> },

@@ -25,7 +25,7 @@ impl Problem {
         self.object.split_once(' ').unwrap_or(("", &self.object))
     }
 
-    /// Whether this problem's sentence makes that of another one in its group unnecessary.
+    /// Whether this problem's sentence makes another problem's sentence in its group unnecessary.
     fn covers(&self, other: &Self) -> bool {
         self.sentence == other.sentence || self.wait.zip(other.wait).is_some_and(|(own, other)| own >= other)
     }

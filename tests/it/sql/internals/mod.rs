@@ -14,6 +14,8 @@ mod breaker;
 #[cfg(feature = "all-tests")]
 mod cancel_by_payload;
 #[cfg(feature = "all-tests")]
+mod causes_of_real_errors;
+#[cfg(feature = "all-tests")]
 mod dead_letter;
 #[cfg(feature = "all-tests")]
 mod dead_letter_counts;

@@ -15,8 +15,6 @@ mod bulk;
 #[cfg(feature = "all-tests")]
 mod causes;
 #[cfg(feature = "all-tests")]
-mod causes_of_real_errors;
-#[cfg(feature = "all-tests")]
 mod combined;
 mod compact;
 #[cfg(feature = "all-tests")]

@@ -38,7 +38,7 @@ impl Supervisor {
     pub(super) fn start(&mut self) -> anyhow::Result<u32> {
         let mut command = Command::new(program()?);
         match &self.url {
-            // The `PG*` variables and that of `vtq dev` describe the user's database, not the temporary one.
+            // The variables of libpq and `vtq dev` describe the user's database, not the temporary one.
             Some(url) => {
                 for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("PG")) {
                     command.env_remove(name);

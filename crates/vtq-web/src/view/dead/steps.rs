@@ -190,7 +190,7 @@ fn trial_failed(redrive: &Redrive, visitor: &Visitor) -> Markup {
     html! { (turn(&format!("The test failed{again}"))) p { (then) " No further messages were retried." } }
 }
 
-/// Returns the end of a sentence about a failure, which compares its error with that of the retried cause.
+/// Returns the end of a sentence about a failure, which compares its error with the retried cause.
 fn with_error(redrive: &Redrive, failure: &MessageOutcome, visitor: &Visitor) -> String {
     let error = view::error_text::name(&failure.error_class, &None, &failure.error_message, visitor);
     let before = redrive.cause().map(|cause| view::error_text::cause_name(cause, visitor));
