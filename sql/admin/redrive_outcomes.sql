@@ -134,8 +134,8 @@ AS $$
 $$;
 
 -- vtq._retry_outcomes: vtq.outcomes for retried dead letters.
--- A suspended job counts as done: it has got past its failure, and may wait for days. A failed try of a step counts
--- as a failed attempt.
+-- A job that is suspended in its first attempt counts as done: it has got past its failure, and may wait for days. A failed
+-- try of a step counts as a failed attempt.
 CREATE OR REPLACE FUNCTION vtq._retry_outcomes(queue text, msg_ids bigint[])
 RETURNS TABLE (msg_id bigint, outcome text, took interval, error_class text, error_message text)
 LANGUAGE plpgsql
@@ -147,7 +147,7 @@ BEGIN
     SELECT o.msg_id,
         CASE
             WHEN t.error IS NOT NULL THEN 'failed'
-            WHEN o.outcome IN ('waiting', 'failed') AND w.wait_reason = 'suspended' THEN 'done'
+            WHEN o.outcome = 'waiting' AND w.wait_reason = 'suspended' THEN 'done'
             ELSE o.outcome
         END,
         o.took, coalesce(t.error ->> 'class', o.error_class), coalesce(t.error ->> 'message', o.error_message)

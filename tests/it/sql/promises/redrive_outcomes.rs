@@ -153,11 +153,14 @@ async fn continued_redrive_does_not_stop_for_messages_that_it_retried_before() {
 }
 
 #[tokio::test]
-async fn suspended_retry_has_got_past_its_failure() {
+async fn retry_that_is_suspended_after_a_failed_attempt_can_still_stop_a_redrive() {
     let s = started(1, 1).await;
     work(&s, "true", "0").await;
 
     s.run("SELECT vtq.suspend('q', msg_id, read_ct, 'approval', 'signal') FROM vtq.read('q')").await;
 
-    assert_eq!(step(&s).await, "finished: 1 sent, 1 done, 0 failed");
+    assert_eq!(step(&s).await, "running: 1 sent, 0 done, 0 failed");
+    s.run("SELECT vtq.signal('q', 1, 'approval')").await;
+    work(&s, "true", "0").await;
+    assert_eq!(step(&s).await, "too_many_failures: 1 sent, 0 done, 1 failed");
 }

@@ -338,7 +338,9 @@ fn finished(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
     let advice = enough.zip(dlq_summary.max_attempts).zip(dlq_summary.dead_after).zip(outage);
     html! {
         h3.done data-turn tabindex="-1" { (redrive.summary()) }
-        @if redrive.counts_outcomes() {
+        @if redrive.status.pending > 0 {
+            p { (view::are(redrive.status.pending)) " waiting for another attempt, and " (count(redrive.status.failed)) " failed for good." }
+        } @else if redrive.counts_outcomes() {
             p { @if redrive.status.failed == 0 { "None" } @else { (count(redrive.status.failed)) } " failed again. No messages were lost." }
         }
         (new_failure(redrive, visitor))
