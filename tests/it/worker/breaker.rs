@@ -247,14 +247,21 @@ async fn bad_messages_are_dead_lettered_after_exactly_max_attempts_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_bad_messages_open_a_recovered_breaker_only_a_few_times() {
+async fn good_messages_between_bad_ones_do_not_wait_for_probes_after_an_outage() {
     let fixture = Fixture::new(quick().max_attempts(100)).await;
-    let worker = open_breaker(&fixture, 1000).await;
+    let worker = open_breaker(&fixture, 20).await;
+    fixture
+        .number("WITH fixed AS (UPDATE vtq.q SET message = 'true' RETURNING 1) SELECT count(*) FROM fixed")
+        .await;
+    until("the recovery", async || fixture.archived().await == 20).await;
 
-    send(&fixture, "true", 100).await;
-    until("the good ones to be done", async || fixture.archived().await == 100).await;
+    let mixed = "SELECT count(*) FROM vtq.send_batch(
+        'q', ARRAY(SELECT to_jsonb(n BETWEEN 501 AND 600) FROM generate_series(1, 1100) AS n)
+    )";
+    fixture.number(mixed).await;
 
-    assert!(openings(&worker.events) <= 10, "{} openings", openings(&worker.events));
+    // Probes from both ends would need over a quarter of an hour.
+    until("the good ones to be done", async || fixture.archived().await == 120).await;
     worker.stop().await;
 }
 

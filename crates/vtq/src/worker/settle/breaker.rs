@@ -35,6 +35,9 @@ pub(super) fn on_end(shared: &Shared, ended: &Ended) {
         }
         _ => {}
     }
+    if ended.attempt == 1 {
+        lock(&shared.queues[ended.queue].breaker).note_first_attempt();
+    }
 }
 
 /// Reports a success to the breaker, which closes it.

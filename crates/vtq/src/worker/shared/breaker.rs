@@ -7,7 +7,8 @@
 //! all earlier messages have run by then.
 //!
 //! A service can recover briefly and fail again. So for a while after a success has closed the breaker, failed retries
-//! count too, and a series of failures is enough. Otherwise each recovery would cost every waiting message an attempt.
+//! count too. While only retries are waiting, every message has been tried, and a series of failures is enough.
+//! Otherwise each recovery would cost the whole backlog an attempt.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -20,8 +21,8 @@ use crate::message::MessageId;
 const MIN_FAILED_MESSAGES: usize = 10;
 /// How long the breaker opens more readily after a success has closed it.
 const RELAPSE_WINDOW: Duration = Duration::from_secs(600);
-/// If one of this many probes succeeds, the service was probably up. The first two try both ends of the backlog.
-const FALSE_ALARM_PROBES: u32 = 2;
+/// If a probe succeeds sooner than this, the service may have been up, and the failed messages at fault.
+const MIN_OUTAGE_PROBES: u32 = 10;
 /// The time between two probes, for a queue with one worker.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// With several workers, `PROBE_INTERVAL` is multiplied by their number, up to this factor. It is limited because a
@@ -48,9 +49,9 @@ pub(crate) struct Breaker {
 #[derive(Debug, Clone, Copy)]
 struct Recovery {
     at: Instant,
-    /// How many failed messages open the breaker again. Each false alarm doubles it, so that a long series of bad
-    /// messages holds up the good ones only a few times.
-    max_failed: usize,
+    /// How many failed messages in a row open the breaker again. Each false alarm doubles it. `None` after a first
+    /// attempt, because more new messages may be waiting, and good ones must not stay untried behind bad ones.
+    max_failed: Option<usize>,
 }
 
 /// The state of an open breaker.
@@ -79,7 +80,7 @@ impl Breaker {
     pub(crate) fn fails(&mut self, due: DateTime<Utc>, now: Instant) -> bool {
         let have_all_run = self.due_again.is_some_and(|again| due >= again);
         let failed_ct = self.failed_ids.len();
-        let is_relapse = self.recent_recovery(now).is_some_and(|recovery| failed_ct >= recovery.max_failed);
+        let is_relapse = self.max_failed(now).is_some_and(|max_failed| failed_ct >= max_failed);
         let opens = self.open.is_none() && (is_relapse || (failed_ct >= MIN_FAILED_MESSAGES && have_all_run));
         if opens {
             self.open(now, now + PROBE_INTERVAL);
@@ -101,10 +102,21 @@ impl Breaker {
         self.recovery.filter(|recovery| now < recovery.at + RELAPSE_WINDOW)
     }
 
+    fn max_failed(&self, now: Instant) -> Option<usize> {
+        self.recent_recovery(now)?.max_failed
+    }
+
+    /// Handles the end of a first attempt. Probes prefer those, so a breaker that a retry has closed left none waiting.
+    pub(crate) fn note_first_attempt(&mut self) {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.max_failed = None;
+        }
+    }
+
     /// Counts a message whose failed attempt started at `began`. If another attempt has succeeded since then, the
     /// message itself is at fault, and is not counted.
     pub(crate) fn count_failure(&mut self, id: MessageId, began: Instant) {
-        let needed = self.recent_recovery(began).map_or(MIN_FAILED_MESSAGES, |recovery| recovery.max_failed);
+        let needed = self.max_failed(began).unwrap_or(MIN_FAILED_MESSAGES);
         if self.failed_ids.len() < needed && self.last_success.is_none_or(|success| began > success) {
             self.failed_ids.insert(id);
         }
@@ -117,13 +129,14 @@ impl Breaker {
 
     /// Handles a success, which closes the breaker. Returns how long it was open, if it was.
     pub(crate) fn succeeds(&mut self, now: Instant) -> Option<Duration> {
-        let recovery = match (self.open, self.recent_recovery(now)) {
-            (None, earlier) => earlier,
-            (Some(open), Some(earlier)) if open.probe_ct <= FALSE_ALARM_PROBES => {
-                Some(Recovery { at: now, max_failed: earlier.max_failed.saturating_mul(2) })
-            }
-            (Some(_), _) => Some(Recovery { at: now, max_failed: MIN_FAILED_MESSAGES }),
-        };
+        let recovery = self.open.map(|open| {
+            let max_failed = match self.max_failed(now) {
+                Some(earlier) if open.probe_ct < MIN_OUTAGE_PROBES => earlier.saturating_mul(2),
+                _ => MIN_FAILED_MESSAGES,
+            };
+            Recovery { at: now, max_failed: Some(max_failed) }
+        });
+        let recovery = recovery.or(self.recovery);
         let open_for = self.reset(now);
         self.recovery = recovery;
         open_for
@@ -298,11 +311,27 @@ mod tests {
     }
 
     #[test]
+    fn after_a_first_attempt_it_reopens_only_when_all_have_run() {
+        let now = Instant::now();
+        let mut breaker = opened(now);
+        breaker.succeeds(now);
+        breaker.note_first_attempt();
+        breaker.retry_is_due(at(15));
+
+        for id in 0..100 {
+            breaker.count_failure(id, now + SECOND);
+            assert!(!breaker.fails(at(14), now + SECOND));
+        }
+
+        assert!(breaker.fails(at(15), now + SECOND));
+    }
+
+    #[test]
     fn false_alarm_doubles_the_failures_that_reopen_it_until_an_outage_lasts() {
         let mut now = Instant::now();
         let mut breaker = opened(now);
 
-        for (probe_ct, needed) in [(1, 10), (1, 20), (2, 40), (3, 10)] {
+        for (probe_ct, needed) in [(1, 10), (1, 20), (9, 40), (10, 10)] {
             for _ in 0..probe_ct {
                 now += SECOND;
                 read(&mut breaker, now, 1, 1);
