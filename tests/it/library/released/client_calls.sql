@@ -96,6 +96,7 @@ SELECT msg_id, explanation FROM vtq._explain_many(NULL::text, NULL::bigint[]);
 SELECT msg_id, isolation, unstarted_ct, has_crashed_alone, expires_in FROM vtq._describe_suspects(NULL::text, NULL::bigint[], NULL::boolean, NULL::boolean);
 SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys(NULL::text, NULL::bigint[]);
 SELECT msg_id, key, has_lane, key_limit, due_since, earlier_run FROM vtq._describe_deliveries(NULL::text, NULL::bigint[], NULL::boolean);
+SELECT msg_id, outcome, took, error_class, error_message FROM vtq._redrive_failure(NULL::text);
 SELECT msg_id, outcome, took, error_class, error_message FROM vtq._retry_outcomes(NULL::text, NULL::bigint[]);
 SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._stored(NULL::text, NULL::bigint[]);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
