@@ -87,8 +87,9 @@ def test_the_page_about_retries_retries_and_completes_in_a_transaction(run_page,
 
     assert capsys.readouterr().out == blocks("retries", "text output")[0]
     assert rows(db, "SELECT * FROM receipt") == [(4,)]
-    for status, outcome in {410: vtq.PermanentError, 429: vtq.Defer, 503: vtq.RetryAfter}.items():
-        pytest.raises(outcome, page["check"], status)
+    for status, outcome in {410: vtq.PermanentError, 429: vtq.Defer, 401: RuntimeError, 503: RuntimeError}.items():
+        pytest.raises(outcome, page["check"], status, "body")
+    page["check"](204, "")
 
 
 def test_the_page_about_child_jobs_runs(run_page, db, capsys):
