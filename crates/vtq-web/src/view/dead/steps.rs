@@ -339,7 +339,7 @@ fn finished(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
     html! {
         h3.done data-turn tabindex="-1" { (redrive.summary()) }
         @if redrive.status.pending > 0 {
-            p { (view::are(redrive.status.pending)) " waiting for another attempt, and " (count(redrive.status.failed)) " failed for good." }
+            p { (view::are(redrive.status.pending)) " waiting for another attempt, and " (count(redrive.status.failed)) " failed permanently." }
         } @else if redrive.counts_outcomes() {
             p { @if redrive.status.failed == 0 { "None" } @else { (count(redrive.status.failed)) } " failed again. No messages were lost." }
         }
