@@ -23,10 +23,9 @@ const LONGEST: usize = 16 * 1024;
 /// error's type becomes the class, its text and causes become the message, and its backtrace becomes the detail. By
 /// default, the message is retried after its backoff.
 ///
-/// `Failure` is itself an error. The settings from [`permanent`](Self::permanent), [`retry_after`](Self::retry_after),
-/// [`class`](Self::class) and [`code`](Self::code) are preserved when it is wrapped in an `anyhow::Error`, with or
-/// without context, or is the source of your own error type. If your error type contains an unboxed `Failure`, add `impl
-/// Unpin for MyError {}` so that it converts back.
+/// `Failure` is itself an error. It keeps its whole meaning, such as its delay, its code and the step that has returned it,
+/// inside a box, an error of `anyhow` or `eyre`, or your own error type that has it as its `source`. If your error type
+/// contains an unboxed `Failure`, add `impl Unpin for MyError {}` so that it converts back.
 ///
 /// # Examples
 /// ```
@@ -53,7 +52,7 @@ pub struct Failure(pub(crate) Box<Report>);
 /// The report is also its failure's `source()`, so it appears in the chain of any error that wraps the failure.
 /// [`convert`] looks for it there, because a boxed `anyhow::Error` or a transparent error hides the failure itself but
 /// forwards its source.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct Report {
     pub(crate) error: Record,
     pub(crate) disposition: Disposition,
@@ -96,7 +95,7 @@ pub(crate) enum Disposition {
 }
 
 /// The stored shape of an error. See `vtq._clean_error`.
-#[derive(Debug, Clone, Default, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub(crate) struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<&'static str>,
@@ -276,6 +275,13 @@ impl Failure {
         self.0.error.worker.get_or_insert_with(|| clean(worker_id));
         self
     }
+
+    /// Returns whether the message alone would restore this failure. It then needs no [`Report`] among its causes.
+    fn is_only_a_message(&self) -> bool {
+        let mut plain = Self::new("");
+        plain.0.error.message.clone_from(&self.0.error.message);
+        self.0 == plain.0
+    }
 }
 
 impl fmt::Display for Failure {
@@ -298,15 +304,7 @@ impl fmt::Debug for Failure {
 
 impl StdError for Failure {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        self.0.has_details().then_some(&*self.0 as _)
-    }
-}
-
-impl Report {
-    fn has_details(&self) -> bool {
-        let Record { outcome, class, code, message: _, detail, worker: _ } = &self.error;
-        let has_fields = class.is_some() || code.is_some() || detail.is_some() || outcome.is_some();
-        has_fields || self.redacted.is_some() || self.disposition != Disposition::Retry(None)
+        (!self.is_only_a_message()).then_some(&*self.0 as _)
     }
 }
 

@@ -70,6 +70,8 @@ mod trace;
 #[cfg(feature = "all-tests")]
 mod transaction;
 mod wake_up;
+#[cfg(feature = "all-tests")]
+mod wrapped_failures;
 
 use std::sync::Arc;
 use std::time::Duration;

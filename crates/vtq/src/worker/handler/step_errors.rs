@@ -100,12 +100,13 @@ impl StepErrors {
         self.replayed = Some(name.to_owned());
         let mut failure = Failure::new(saved.message);
         (failure.0.error.class, failure.0.error.code) = (saved.class, saved.code);
-        failure.0.is_deferral = saved.is_deferral;
-        Some(match saved.retry_after_ms {
+        let mut failure = match saved.retry_after_ms {
             _ if saved.is_permanent => failure.into_permanent(),
             Some(delay) => failure.retry_after(Duration::from_millis(delay)),
             None => failure,
-        })
+        };
+        failure.0.is_deferral = saved.is_deferral;
+        Some(failure)
     }
 
     /// Notes the failure of a checkpoint.
