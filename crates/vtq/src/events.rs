@@ -184,6 +184,8 @@ catalog! {
         LISTENER_DEAF: "listener_deaf", Warn, [reason, error],
             { "not receiving notifications; polling instead" [": {reason}"] };
         LISTENER_HEARS: "listener_hears", Info, [], "receiving notifications again";
+        SSLMODE_IGNORED: "sslmode_ignored", Warn, [sslmode],
+            "the connection ignores a stricter `PGSSLMODE`. In Rust, use `Vtq::connect_from_env`, or set `sslmode` in the URL";
         PRIVILEGE_MISSING: "privilege_missing", Warn, [hint], "a call has left out a part that its role may not do";
         FIGURES_REFUSED: "figures_refused", Warn, [error],
             { "cannot record this worker's statistics" [": {error}{hint}"] };

@@ -23,6 +23,7 @@
 
 pub mod batch;
 mod client;
+mod connect;
 mod duration;
 mod error;
 // For `vtq start` and the manual.

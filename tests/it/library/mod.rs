@@ -14,6 +14,8 @@ mod dumps;
 #[cfg(feature = "all-tests")]
 mod durations;
 #[cfg(feature = "all-tests")]
+mod environment;
+#[cfg(feature = "all-tests")]
 mod error_fields;
 mod migrate;
 #[cfg(feature = "all-tests")]

@@ -1,4 +1,4 @@
-//! libpq's environment variables, which only [`Options::with_env`](crate::Options::with_env) reads.
+//! libpq's environment variables, which only [`Options::with_env`](crate::Options::with_env) applies.
 //!
 //! <https://www.postgresql.org/docs/current/libpq-envars.html>
 

@@ -1,11 +1,13 @@
 //! Connection options: libpq's parameters, and the limits of this library.
 
 use std::fmt;
+use std::sync::Once;
 use std::time::Duration;
 
 use vtq_connect::Options;
 
 use crate::error::{Error, Result};
+use crate::events::log_event;
 
 /// Connection options: libpq's parameters, and this library's pool size and timeouts.
 ///
@@ -63,7 +65,7 @@ impl ConnectOptions {
     /// Fills each parameter that is still unset from libpq's environment variables.
     ///
     /// If no password is set, each new connection looks it up in `PGPASSFILE` or `~/.pgpass`. As in libpq, the file is
-    /// ignored if other users can read it. This is the only method that reads connection parameters from the environment.
+    /// ignored if other users can read it.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig) if a variable is invalid, or is unsupported and
@@ -131,6 +133,14 @@ impl ConnectOptions {
     /// Returns the database URL without the password: `postgres://user@host:5432/db`.
     pub fn redacted(&self) -> String {
         self.dial.redacted()
+    }
+
+    /// Warns once per process if `PGSSLMODE` asks for more protection than the connections get.
+    pub(super) fn warn_of_ignored_sslmode(&self) {
+        static WARNED: Once = Once::new();
+        if let Some(sslmode) = self.dial.ignored_sslmode() {
+            WARNED.call_once(|| log_event!(module_path!(), SSLMODE_IGNORED, sslmode));
+        }
     }
 }
 

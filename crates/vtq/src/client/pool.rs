@@ -48,8 +48,8 @@ const MAX_FOR_HANDLERS: usize = 32;
 /// # Examples
 /// ```no_run
 /// # async fn example() -> vtq::Result<()> {
-/// let vtq = vtq::Vtq::connect("postgres://ann@db.example/shop").await?;
-/// vtq.ping().await?;
+/// let vtq = vtq::Vtq::connect_from_env().await?;
+/// vtq.migrate().await?;
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]
@@ -96,19 +96,12 @@ impl ConnectOptions {
             return Err(Error::config("`pool_size` must be at least 1, but is 0"));
         }
         let dialer = self.dial.dialer().map_err(Error::from_connect)?;
+        self.warn_of_ignored_sslmode();
         Ok(Vtq::new(self, dialer))
     }
 }
 
 impl Vtq {
-    /// Connects to the database at `url`, and checks that it responds.
-    ///
-    /// # Errors
-    /// As [`ConnectOptions::from_url`] and [`ConnectOptions::connect`].
-    pub async fn connect(url: &str) -> Result<Self> {
-        ConnectOptions::from_url(url)?.connect().await
-    }
-
     fn new(options: ConnectOptions, dialer: Dialer) -> Self {
         let (names, reached) = (Arc::<Names>::default(), Arc::<Notify>::default());
         let connector = Connector {
