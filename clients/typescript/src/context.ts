@@ -52,7 +52,10 @@ export interface Context extends Omittable<LaterMembers> {
   readonly batchId: string | undefined;
   /** The counts of a batch, if the job is its follow-up. */
   readonly batchSummary: BatchSummary | undefined;
-  /** Aborts when the attempt times out, the job is cancelled, the lease is lost or the drain timeout expires. */
+  /**
+   * Aborts when the attempt times out, the job is cancelled, the lease is lost or the drain timeout expires.
+   * Returning at a shutdown completes the job. To stop unfinished work, call `signal.throwIfAborted()`.
+   */
   readonly signal: AbortSignal;
   /**
    * Acknowledges the job in your open transaction, so that both commit or neither does. Make it the last statement.

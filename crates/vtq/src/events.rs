@@ -105,7 +105,7 @@ catalog! {
               ["{lost} leases lost, {late} finished late, {interrupted} interrupted{hint}"] },
             "A warning if outcomes are unrecorded";
         LEFT: "left", Warn, [], "worker exits immediately, and leaves its messages in flight";
-        FAILED: "failed", Error, [], "worker has stopped with an error";
+        FAILED: "failed", Error, [error], "worker has stopped with an error";
         PARENT_EXITED: "parent_exited", Warn, [], "worker is stopping, because its parent process has exited";
         MANIFEST_DELAYED: "manifest_delayed", Warn, [],
             "worker waits for the database, to declare its queues and schedules";

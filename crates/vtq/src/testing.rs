@@ -17,7 +17,7 @@
 //!
 //!     async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
 //!         if self.cents < 0 { return Err(Failure::permanent("a charge is not negative")) }
-//!         context.until_cancelled().await;
+//!         context.check_cancelled()?;
 //!         Ok(())
 //!     }
 //! }
@@ -29,7 +29,7 @@
 //!
 //! let delivery = Delivery::of(&Charge { cents: 1200 }).attempt(5);
 //! delivery.cancel(CancelCause::Shutdown);
-//! assert!(Charge { cents: 1200 }.run(&(), delivery.context()).await.is_ok());
+//! assert!(Charge { cents: 1200 }.run(&(), delivery.context()).await.is_err());
 //! # }
 //! ```
 //!

@@ -146,3 +146,35 @@ async fn job_type_that_overwrites_an_option_of_another_is_logged() {
         "{line}"
     );
 }
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Nightly {}
+
+impl vtq::Job for Nightly {
+    const QUEUE: &'static str = "nightly";
+    type State = ();
+
+    fn options() -> QueueOptions {
+        QueueOptions::new().timeout(Duration::from_secs(60))
+    }
+
+    async fn run(self, (): &(), _: vtq::Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn worker_logs_the_error_with_which_it_ends() {
+    let (log, _logging, _other) = start_log();
+    let fixture = Fixture::new(quick()).await;
+    let worker = vtq::Worker::builder(&fixture.vtq).job::<Nightly>(()).build().unwrap();
+
+    tokio::spawn(worker.run(std::future::pending()));
+
+    until("the error is logged", async || !log.lines(r#"event="failed""#).is_empty()).await;
+    let [line] = &log.lines(r#"event="failed""#)[..] else { panic!("{}", log.text()) };
+    assert!(
+        line.starts_with("ERROR") && line.contains("nightly") && line.contains("does not exist"),
+        "{line}"
+    );
+}

@@ -169,3 +169,45 @@ async fn shutdown_waits_for_a_claim_in_progress() {
     assert_eq!(stopped.done + stopped.given_back, 1, "{stopped:?}");
     assert_eq!(fixture.number("SELECT count(*) FROM vtq.q WHERE vt <> ready_at").await, 0);
 }
+
+#[tokio::test]
+async fn cancellation_check_releases_the_job_and_ok_completes_it() {
+    let fixture = Fixture::new(QueueOptions::new()).await;
+    fixture.send_all(["ok", "check", "select", "step"]).await;
+    let waiting = Arc::new(Semaphore::new(0));
+    let handler = |waiting: Arc<Semaphore>| {
+        vtq::json(move |way: String, context: vtq::Context| {
+            let waiting = waiting.clone();
+            async move {
+                let work = async || {
+                    waiting.add_permits(1);
+                    if context.lease().read_ct > 1 {
+                        return context.check_cancelled();
+                    }
+                    let cause = context.until_cancelled().await;
+                    match way.as_str() {
+                        "ok" => Ok(()),
+                        "select" => Err(cause.into()),
+                        _ => context.check_cancelled(),
+                    }
+                };
+                if way != "step" {
+                    return work().await;
+                }
+                if context.checkpoint("import", work).await.is_err() {
+                    context.checkpoint("undo", async || Err(vtq::Failure::permanent("compensated"))).await?
+                }
+                Ok(())
+            }
+        })
+    };
+    let first = fixture.start(handler(waiting.clone()), |builder| builder.drain_timeout(Duration::ZERO));
+    waiting.acquire_many(4).await.unwrap().forget();
+
+    let stopped = first.stop().await;
+    let unused = fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct = refunded_ct").await;
+    let second = fixture.start(handler(waiting), |builder| builder.once()).ended().await;
+
+    assert_eq!((stopped.done, stopped.given_back, unused), (1, 3, 3));
+    assert_eq!((second.done, second.dead), (3, 0));
+}

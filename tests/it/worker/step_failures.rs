@@ -212,3 +212,52 @@ async fn only_a_step_with_attempts_knows_its_try_and_gets_nul_replaced() {
     assert_eq!(plain.unwrap_err().error_class(), Some("InvalidStep"));
     assert_eq!(context.step_try(), None);
 }
+
+#[tokio::test]
+async fn panic_uses_a_try_of_a_step_with_attempts_and_otherwise_the_attempt() {
+    let f = fixture().await;
+    f.client.batch_execute("CREATE TABLE label (n bigint); CREATE SEQUENCE calls").await.unwrap();
+    let handler = typed(|postcode: String, context: Context| async move {
+        let options = tries(1);
+        let ship = || std::future::ready(Ok(postcode.parse::<u32>().unwrap()));
+        let shipped = context.checkpoint_with("ship", &options, ship).await;
+        let labelled = context
+            .step_in_transaction_with("label", &options, async |tx| {
+                tx.execute("INSERT INTO label VALUES (nextval('calls'))", &[]).await?;
+                Ok("SW1A".parse::<u32>().unwrap())
+            })
+            .await;
+        let class = |error: Failure| error.failed_step().unwrap().error_class.clone();
+        context.set_result(&(shipped.err().map(class), labelled.err().map(class), context.attempt()));
+        if context.attempt() == 1 {
+            let _ = context.checkpoint("notify", ship).await;
+        }
+        Ok::<_, Failure>(())
+    });
+    f.queue.set(&vtq::QueueOptions::new().backoff(&Backoff::fixed(Duration::from_millis(1)))).await.unwrap();
+    let worker = f.start(handler, |builder| builder);
+
+    assert_eq!(result_of(&f, send(&f, &"SW1A").await).await, json!(["panic", "panic", 2]));
+    worker.stop().await;
+    assert_eq!(f.number("SELECT last_value FROM calls").await, 3);
+    assert_eq!(f.number("SELECT count(*) FROM label").await, 0);
+    assert_eq!(f.number("SELECT count(*) FROM vtq.q_attempts WHERE outcome = 'panicked'").await, 1);
+}
+
+#[tokio::test]
+async fn saved_deferral_is_still_a_deferral() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let quota = context.checkpoint("quota", async || Err::<(), _>(Failure::defer(DAY))).await;
+        context.sleep("replay", Duration::from_millis(1)).await?;
+        quota
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    send(&f, &()).await;
+
+    let postponed = "SELECT count(*) FROM vtq.q WHERE vt > clock_timestamp() + interval '1 hour'";
+    until("the job is postponed", async || f.number(postponed).await == 1).await;
+    worker.stop().await;
+    assert_eq!(f.number("SELECT count(*) FROM vtq.q WHERE read_ct = refunded_ct").await, 1);
+}

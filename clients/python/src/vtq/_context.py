@@ -126,7 +126,10 @@ class Context:
 
     @property
     def cancelled(self) -> bool:
-        """True after a timeout, a lost lease, or the drain timeout of a shutdown."""
+        """True after a timeout, a lost lease, or the drain timeout of a shutdown.
+
+        Returning at a shutdown completes the job. To stop unfinished work, call `raise_if_cancelled`.
+        """
         return self._cancel_cause is not None
 
     def raise_if_cancelled(self) -> None:

@@ -25,7 +25,8 @@ pub enum CancelCause {
     LeaseLost,
     /// The attempt exceeded its timeout. It is recorded as timed out, regardless of the handler's result.
     TimedOut,
-    /// The worker is stopping, and the drain timeout has expired. The message is released.
+    /// The worker is stopping, and the drain timeout has expired. The message is released if the handler returns an error
+    /// or is dropped. If it returns `Ok`, the job is completed.
     Shutdown,
     /// An operator has interrupted the attempt. The message is released when the handler has stopped, regardless of its result.
     Interrupted,

@@ -35,6 +35,11 @@ pub(super) fn unknown_kind(kind: Option<&str>) {
     log_event!(TARGET, UNKNOWN_KIND, kind = kind.map(clean));
 }
 
+/// Logs the error with which a worker ends. The application may never see its result, as after `tokio::spawn`.
+pub(super) fn failed(error: &Error) {
+    log_event!(TARGET, FAILED, error = clean(&chain(error)));
+}
+
 /// Logs that the queues for the patterns could not be listed. The next search tries again.
 pub(super) fn search_failed(error: &Error) {
     // `vtq start` hides `TARGET`, because it logs the events itself. This is not an event.

@@ -86,7 +86,7 @@ use crate::error::Result;
 /// struct Order { id: u64 }
 ///
 /// # async fn example() -> vtq::Result<()> {
-/// let vtq = Vtq::connect("postgres://localhost/shop").await?;
+/// let vtq = Vtq::connect_from_env().await?;
 /// let orders = Capsule::new(["orders"], json(|order: Order, _| async move { println!("{}", order.id) }));
 /// let worker = Worker::builder(&vtq).capsule(orders.concurrency(16)).build()?;
 /// worker.run(std::future::pending()).await?;
@@ -131,6 +131,7 @@ impl Worker {
     /// Only permanent errors: an invalid configuration, a queue that does not exist at the start, or a schema that does
     /// not match this library. [`ErrorKind::Stuck`](crate::ErrorKind::Stuck) if handlers that block their threads keep
     /// the worker from processing messages. Dropping the runtime would wait for them, so call [`std::process::exit`].
+    /// The worker also logs its error, as the event `failed`.
     /// # Cancel safety
     /// Dropping the future stops the worker immediately. Running handlers are cancelled and dropped without a grace
     /// period, and no other handler starts. The messages are redelivered when their leases expire.
@@ -139,6 +140,9 @@ impl Worker {
         panic::record_locations();
         let hooks = dead_letters::Runner::start(&mut builder);
         let stopped = shards::run(builder, &health, std::pin::pin!(shutdown)).await;
+        if let Err(error) = &stopped {
+            log::failed(error);
+        }
         if let Some(hooks) = hooks {
             hooks.finish().await;
         }

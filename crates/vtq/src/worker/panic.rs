@@ -1,8 +1,10 @@
 //! Catches the panics of handlers, with their locations.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::sync::Once;
+use std::task::Poll;
 
 use crate::failure::Failure;
 use crate::worker::handler::outcome::panic_text;
@@ -38,6 +40,15 @@ pub(crate) fn catch<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
     std::panic::catch_unwind(AssertUnwindSafe(call)).map_err(|payload| match payload.downcast::<Panic>() {
         Ok(resumed) => *resumed,
         Err(payload) => Panic { text: panic_text(&*payload), location: LOCATION.take() },
+    })
+}
+
+/// Like [`catch`], for each poll of a future.
+pub(crate) fn catch_async<F: Future>(future: F) -> impl Future<Output = Result<F::Output, Panic>> {
+    let mut future = Box::pin(future);
+    poll_fn(move |task| match catch(|| future.as_mut().poll(task)) {
+        Ok(poll) => poll.map(Ok),
+        Err(panic) => Poll::Ready(Err(panic)),
     })
 }
 

@@ -1,9 +1,7 @@
 //! Handlers that process messages in batches, with a separate outcome for each message.
 
-use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::future::Future;
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -132,14 +130,9 @@ where
     let (mut answers, batch): (Vec<_>, Vec<_>) =
         members.into_iter().map(|member| (member.answer, (member.message, member.context))).unzip();
     let expected = batch.len();
-    let mut running = pin!(async move { run(batch).await });
-    let caught = poll_fn(|cx| match panic::catch(|| running.as_mut().poll(cx)) {
-        Ok(poll) => poll.map(Ok),
-        Err(panic) => Poll::Ready(Err(panic)),
-    });
     let ran = tokio::select! {
         biased;
-        ran = caught => ran,
+        ran = panic::catch_async(async move { run(batch).await }) => ran,
         // The worker has dropped the handlers of all members.
         _ = join_all(answers.iter_mut().map(oneshot::Sender::closed)) => return,
     };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::client::Vtq;
+use crate::failure::Failure;
 use crate::message::{Lease, Message};
 use crate::name::QueueName;
 use crate::queue::result::{HandlerResult, ProgressReport};
@@ -12,11 +13,15 @@ use crate::worker::handler::gate::GateHandle;
 use crate::worker::handler::record::{AttemptRecord, CancelCause};
 use crate::worker::handler::step_requests::StepRequests;
 
+/// The error class of a handler that has stopped because its attempt was cancelled.
+pub(super) const CANCELLED: &str = "AttemptCancelled";
+
 /// Information about an attempt, passed to the handler with its message.
 #[derive(Debug, Clone)]
 pub struct Context {
     pub(crate) queue: QueueName,
     pub(crate) worker_id: Arc<str>,
+    pub(crate) attempt: i32,
     pub(crate) max_attempts: i32,
     pub(crate) message: Option<Message>,
     pub(crate) lease: Lease,
@@ -47,6 +52,7 @@ impl Context {
         Self {
             queue,
             worker_id: "test".into(),
+            attempt: message.attempt,
             max_attempts: message.max_attempts,
             lease: message.lease,
             message: Some(message),
@@ -67,15 +73,20 @@ impl Context {
         &self.worker_id
     }
 
+    /// Returns the number of this attempt, starting at 1. Released and deferred deliveries do not count.
+    pub fn attempt(&self) -> i32 {
+        self.attempt
+    }
+
     /// Returns the message's attempt limit, which defaults to the queue's. If the handler fails when
-    /// [`attempt`](Message::attempt) equals this number, the message is dead-lettered.
+    /// [`attempt`](Self::attempt) equals this number, the message is dead-lettered.
     pub fn max_attempts(&self) -> i32 {
         self.max_attempts
     }
 
     /// Records this error if the delivery ends with a deferral. It is for frameworks that count their own retries.
     #[doc(hidden)]
-    pub fn set_caught(&self, failure: crate::failure::Failure) {
+    pub fn set_caught(&self, failure: Failure) {
         self.record.output().caught = Some(failure);
     }
 
@@ -123,13 +134,63 @@ impl Context {
         }
     }
 
+    /// Returns an error if the attempt is cancelled. Call it with `?` between the parts of a long job.
+    ///
+    /// After a shutdown, the job then runs again without having used an attempt.
+    ///
+    /// # Examples
+    /// ```
+    /// # async fn insert(row: &str) -> std::io::Result<()> { Ok(()) }
+    /// async fn import(rows: &[&str], context: vtq::Context) -> Result<(), vtq::Failure> {
+    ///     for row in rows {
+    ///         context.check_cancelled()?;
+    ///         insert(row).await?;
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// A failure with the class `AttemptCancelled`. The [`CancelCause`] decides what happens to the job.
+    pub fn check_cancelled(&self) -> Result<(), Failure> {
+        self.cancelled().map_or(Ok(()), |cause| Err(cause.into()))
+    }
+
     /// Returns why the attempt was cancelled, or `None` if it was not.
+    ///
+    /// Returning `Ok` at a shutdown completes the job. To stop unfinished work, use
+    /// [`check_cancelled`](Self::check_cancelled).
     pub fn cancelled(&self) -> Option<CancelCause> {
         self.record.cause()
     }
 
     /// Waits until the attempt is cancelled. Select on this future in handlers that wait for a long time.
+    ///
+    /// # Examples
+    /// The cause converts to the error of [`check_cancelled`](Self::check_cancelled):
+    /// ```
+    /// # async fn download() -> Result<(), vtq::Failure> { Ok(()) }
+    /// # async fn example(context: vtq::Context) -> Result<(), vtq::Failure> {
+    /// tokio::select! {
+    ///     result = download() => result,
+    ///     cause = context.until_cancelled() => Err(cause.into()),
+    /// }
+    /// # }
+    /// ```
     pub async fn until_cancelled(&self) -> CancelCause {
         self.record.wait().await
+    }
+}
+
+/// Converts the cause to the error of [`Context::check_cancelled`].
+impl From<CancelCause> for Failure {
+    fn from(cause: CancelCause) -> Self {
+        let reason = match cause {
+            CancelCause::LeaseLost => "its lease was lost",
+            CancelCause::TimedOut => "it has exceeded its timeout",
+            CancelCause::Shutdown => "the worker is stopping",
+            CancelCause::Interrupted => "an operator has interrupted it",
+        };
+        Self::new(format!("the attempt was cancelled, because {reason}")).class(CANCELLED)
     }
 }

@@ -95,7 +95,8 @@ impl Context {
         run: impl AsyncFnOnce(&mut P::Connection) -> Result<T, Failure>,
     ) -> Result<(), SaveError> {
         let mut transaction = pool.vtq_begin().await.map_err(|error| SaveError::Own(error.into()))?;
-        let value = self.encode_step(name, run(&mut transaction).await)?;
+        let returned = self.fail_try_on_panic(async { run(&mut transaction).await }).await;
+        let value = self.encode_step(name, returned)?;
         self.save_in_sqlx(transaction, name, value).await
     }
 

@@ -34,8 +34,9 @@ impl StepOptions {
 
     /// Calls the function up to this many times, from 1 to 32767, without using the job's attempts.
     ///
-    /// The job is suspended between the tries. The handler sees only the final failure, which is saved first. It is
-    /// permanent, and has a [`failed_step`](crate::Failure::failed_step). NUL in a string of the value becomes U+FFFD.
+    /// An error or a panic fails a try, and the job is suspended between the tries. The handler sees only the final
+    /// failure, which is saved first. It is permanent, and has a [`failed_step`](crate::Failure::failed_step). NUL in a
+    /// string of the value becomes U+FFFD.
     pub fn attempts(mut self, attempts: u16) -> Self {
         self.attempts = Some(attempts);
         self

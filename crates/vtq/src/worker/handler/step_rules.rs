@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::queue::step::{StepRequest, Stored, Suspension};
-use crate::worker::handler::context::Context;
+use crate::worker::handler::context::{CANCELLED, Context};
 use crate::worker::handler::gate::GateHandle;
 use crate::worker::handler::step_errors::{
     self, CHILD_FAILED, PASSED, SaveError, TIMED_OUT, decode, invalid,
@@ -18,6 +18,7 @@ use crate::worker::handler::step_errors::{
 use crate::worker::handler::step_options::{OnTimeout, StepOptions};
 use crate::worker::handler::step_store::StepRefusal;
 use crate::worker::handler::step_warnings::{self as warnings, Warning};
+use crate::worker::panic;
 
 /// The limit of `vtq._check_step`.
 const MAX_STEPS: usize = 1000;
@@ -109,7 +110,9 @@ impl Context {
             }
             Err(SaveError::Fatal(failure)) => Err(self.end_delivery(failure)),
             Err(SaveError::Function(failure) | SaveError::Own(failure)) => {
-                if saves_failure {
+                // The next delivery must continue a function that has only stopped for a cancellation.
+                let has_stopped = failure.error_class() == Some(CANCELLED) && self.cancelled().is_some();
+                if saves_failure && !has_stopped {
                     self.steps(|steps| steps.errors.note(name, &failure));
                 }
                 Err(failure.raised_by(name))
@@ -188,6 +191,19 @@ impl Context {
         call.has_ended = true;
         self.steps(|steps| steps.longest_checkpoint = steps.longest_checkpoint.max(began.elapsed()));
         result
+    }
+
+    /// Runs the function of a checkpoint. A panic fails the try of a step with attempts, and otherwise the job's attempt.
+    pub(super) fn fail_try_on_panic<T>(
+        &self,
+        function: impl Future<Output = Result<T, Failure>>,
+    ) -> impl Future<Output = Result<T, Failure>> {
+        match self.step_try() {
+            Some(_) => panic::catch_async(function)
+                .map(|caught| caught.unwrap_or_else(|panic| Err(panic.into_failure())))
+                .left_future(),
+            None => function.right_future(),
+        }
     }
 
     /// Sends children, given as the JSON text of their descriptions, unless an earlier delivery has.

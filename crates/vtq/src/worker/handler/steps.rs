@@ -210,7 +210,8 @@ impl Context {
         E: Into<Failure>,
         F: Future<Output = Result<T, E>>,
     {
-        let value = self.encode_step(name, run().await.map_err(Into::into))?;
+        let returned = self.fail_try_on_panic(async move { run().await.map_err(Into::into) }).await;
+        let value = self.encode_step(name, returned)?;
         self.save(name, value).await
     }
 
@@ -220,7 +221,8 @@ impl Context {
         run: impl AsyncFnOnce(&Transaction) -> Result<T, Failure>,
     ) -> Result<(), SaveError> {
         let transaction = self.begin().await.map_err(|error| SaveError::Own(error.into()))?;
-        let value = self.encode_step(name, run(&transaction).await)?;
+        let returned = self.fail_try_on_panic(async { run(&transaction).await }).await;
+        let value = self.encode_step(name, returned)?;
         let saved = transaction.save_step(name, &value).await;
         self.commit_step(name, saved, transaction.commit()).await
     }

@@ -50,6 +50,7 @@ pub(crate) async fn execute(
     let context = Context {
         queue: name.clone(),
         worker_id: shared.worker_id.clone(),
+        attempt,
         max_attempts: message.max_attempts,
         message: None,
         gate: None,
