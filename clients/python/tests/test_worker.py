@@ -206,3 +206,14 @@ def test_a_signal_to_a_forked_process_does_not_stop_the_worker(app, url, db, pyt
 )
 def test_the_command_rejects_an_invalid_app(python, path, message):
     assert message in finish(python("", "-m", "vtq", "migrate", path), code=2)
+
+
+def test_messages_without_a_kind_run_as_the_only_job_with_one_warning(app, db, caplog):
+    seen = []
+    app.job(kind="refund")(lambda order: seen.append(order))
+    db.execute("""SELECT vtq.send('default', jsonb_build_object('order', n)) FROM generate_series(1, 2) AS n""")
+
+    app.run(once=True)
+
+    [warning] = [text for text in caplog.messages if "without a kind" in text]
+    assert sorted(seen) == [1, 2] and "only kind (refund) for its queue default" in warning

@@ -27,28 +27,49 @@ pub use self::member::BatchSummary;
 pub use self::status::{BatchFilter, BatchState, BatchStatus};
 use crate::client::Vtq;
 use crate::error::{Error, Result};
-use crate::job::{Job, outgoing};
+use crate::job::Job;
+use crate::job::messages::members;
 pub use crate::message::{BATCH_HEADER, BatchId};
 use crate::name::QueueName;
 use crate::queue::Queue;
 use crate::queue::on::VtqOn;
-use crate::queue::send::Outgoing;
+use crate::queue::send::description::{Described, given_options};
+use crate::queue::send::headers::Headers;
+use crate::queue::send::spread::to_one_shard;
+use crate::queue::send::{Outgoing, SendOptions};
 use crate::sql::call::{self, Caller, Driver};
 use crate::sql::param::Params;
 use crate::sql::wire::Json;
-use crate::trace::Sender;
 
 /// How many members one transaction of a cancellation removes.
 const CANCELLED_PER_CALL: i32 = 1000;
+
+/// `vtq.fan_out` for members with keys or options. A materialized row is complete before the next query reads it, so the
+/// seal follows the sends.
+const FAN_OUT_DESCRIBED: &str = "
+    WITH created AS MATERIALIZED (SELECT vtq.batch_create($1, $2, $3) AS id),
+    filled AS MATERIALIZED (
+        SELECT c.id, (
+            SELECT count(*)
+            FROM unnest($4::jsonb[]) AS p (part), vtq.enqueue(p.part, $5::jsonb || jsonb_build_object('batch_id', c.id))
+        )
+        FROM created AS c
+    )
+    SELECT f.id FROM filled AS f, vtq.batch_seal(f.id)";
 
 /// Batches. A missing batch is reported as [`ErrorKind::BatchNotFound`](crate::ErrorKind::BatchNotFound).
 impl Vtq {
     /// Creates a batch, enqueues jobs as its members, and seals it, atomically.
     ///
+    /// The members have the [options](Job::send_defaults) and the [keys](Job::job_keys) of their type. A job whose unique
+    /// key is in use does not become a member.
+    ///
     /// # Errors
     /// As [`Queue::fan_out`].
     pub async fn fan_out<J: Job>(&self, jobs: &[J], batch: &Batch) -> Result<BatchId> {
-        self.queue(J::QUEUE)?.fan_out(&members(jobs)?, batch).await
+        let queue = self.queue(J::QUEUE)?;
+        let (messages, options) = members(jobs, &SendOptions::new())?;
+        queue.fan_out_with(&messages, &options, batch).await
     }
 
     /// Creates an open batch. Add members with [`SendOptions::batch_id`](crate::SendOptions::batch_id), then
@@ -111,18 +132,34 @@ impl Queue {
     /// # SQL
     /// `vtq.fan_out`
     pub async fn fan_out(&self, messages: &[Outgoing], batch: &Batch) -> Result<BatchId> {
+        if let Some(index) = messages.iter().position(Outgoing::has_keys) {
+            let sentence =
+                "fan_out does not accept messages with keys. Use create_batch and SendOptions::batch_id";
+            return Err(Error::invalid(sentence).at(index));
+        }
+        self.fan_out_with(messages, &SendOptions::new(), batch).await
+    }
+
+    async fn fan_out_with(
+        &self,
+        messages: &[Outgoing],
+        options: &SendOptions,
+        batch: &Batch,
+    ) -> Result<BatchId> {
         let send = |shard: Vtq| async move {
             let client = shard.client().await?;
-            client.bounded("send a batch", fan_out(&*client, &self.name, messages, batch)).await
+            client.bounded("send a batch", fan_out(&*client, &self.name, messages, options, batch)).await
         };
-        self.vtq.on_any(send).await
+        to_one_shard(&self.vtq, messages, options, send).await
     }
 }
 
 impl<C: GenericClient> VtqOn<'_, C> {
     /// As [`Vtq::fan_out`].
     pub async fn fan_out<J: Job>(&self, jobs: &[J], batch: &Batch) -> Result<BatchId> {
-        fan_out(self.client, &QueueName::new(J::QUEUE)?, &members(jobs)?, batch).await
+        let queue = QueueName::new(J::QUEUE)?;
+        let (messages, options) = members(jobs, &SendOptions::new())?;
+        fan_out(self.client, &queue, &messages, &options, batch).await
     }
 
     /// As [`Vtq::create_batch`].
@@ -140,7 +177,9 @@ impl<C: GenericClient> VtqOn<'_, C> {
 impl<C: crate::queue::on::SqlxConnection> crate::queue::on::VtqOnSqlx<'_, C> {
     /// As [`Vtq::fan_out`].
     pub async fn fan_out<J: Job>(&mut self, jobs: &[J], batch: &Batch) -> Result<BatchId> {
-        fan_out(&self.driver(), &QueueName::new(J::QUEUE)?, &members(jobs)?, batch).await
+        let queue = QueueName::new(J::QUEUE)?;
+        let (messages, options) = members(jobs, &SendOptions::new())?;
+        fan_out(&self.driver(), &queue, &messages, &options, batch).await
     }
 
     /// As [`Vtq::create_batch`].
@@ -154,28 +193,24 @@ impl<C: crate::queue::on::SqlxConnection> crate::queue::on::VtqOnSqlx<'_, C> {
     }
 }
 
-/// Converts jobs to messages that have their kind.
-fn members<J: Job>(jobs: &[J]) -> Result<Vec<Outgoing>> {
-    outgoing(jobs)?.into_iter().map(definition::with_kind::<J>).collect()
-}
-
 async fn fan_out<C: Driver>(
     client: &C,
     queue: &QueueName,
     messages: &[Outgoing],
+    options: &SendOptions,
     batch: &Batch,
 ) -> Result<BatchId> {
-    if let Some(index) = messages.iter().position(Outgoing::has_keys) {
-        let sentence =
-            "fan_out does not accept messages with keys. Use create_batch and SendOptions::batch_id";
-        return Err(Error::invalid(sentence).at(index));
-    }
     let what = format!("send a batch of {} messages to queue `{queue}`", messages.len());
-    let sender = Sender::current();
-    let payloads: Vec<_> = messages.iter().map(|message| Json(message.body.as_str())).collect();
-    let headers: Vec<_> =
-        messages.iter().map(|message| sender.inject(message.headers.as_deref()).map(Json)).collect();
     let [on_end, on_success] = batch.follow_ups();
+    if messages.iter().any(Outgoing::has_keys) || given_options(options).next().is_some() {
+        let Described { parts, defaults } = Described::new(queue, messages, options)?;
+        let parts: Vec<_> = parts.iter().map(|part| Json(part.as_str())).collect();
+        let params: Params<'_> = &[&batch.name, &on_end, &on_success, &parts, &Json(defaults.as_str())];
+        return call::value(client, &what, FAN_OUT_DESCRIBED, params).await;
+    }
+    let headers = Headers::of(options)?;
+    let payloads: Vec<_> = messages.iter().map(|message| Json(message.body.as_str())).collect();
+    let headers: Vec<_> = messages.iter().map(|message| headers.of_message(message).map(Json)).collect();
     let params: Params<'_> = &[&queue.as_str(), &payloads, &headers, &batch.name, &on_end, &on_success];
     call::value(client, &what, "SELECT vtq.fan_out($1, $2, $3, $4, $5, $6)", params).await
 }

@@ -112,7 +112,8 @@ catalog! {
         MANIFEST_NOT_APPLIED: "manifest_not_applied", Warn, [], "worker may not apply what the application declares";
         DECLARATION_ADDED: "declaration_added", Info, [], "starting worker has added a queue, a subscription or a schedule";
         DECLARATION_CHANGED: "declaration_changed", Warn, [],
-            "starting worker has changed a stored option, subscription or schedule";
+            "starting worker has changed a stored option, subscription or schedule",
+            "In Rust, `create` logs it";
         RELOADING: "reloading", Info, [], "a source file has changed, so the worker restarts";
         RELOAD_WAITING: "reload_waiting", Warn, [], "worker has failed, and waits for a source file to change";
         LINES_LOST: "lines_lost", Warn, [lines], "log lines were dropped, because standard error is read too slowly";
@@ -138,6 +139,9 @@ catalog! {
         NOT_STARTED: "not_started", Warn, [], "no handler could be started for a message";
         UNKNOWN_KIND: "unknown_kind", Warn, [kind], "message deferred: this worker has no handler for its kind",
             "`vtq start` names the kind only in the text";
+        KIND_ASSUMED: "kind_assumed", Warn, [queue, kind],
+            { "a message without a kind runs as the worker's only kind" [" ({kind})"] " for its queue" [" {queue}"]
+              ". If other jobs share the queue, give each a kind (repeats are not logged)" };
         CANCELLED: "cancelled", Warn, [queue, msg_id, cause, id],
             { ["{queue}/{msg_id}: "] "stopping the handler" [" because {because}"] };
         HANDLER_STUCK: "handler_stuck", Error, [queue, msg_id, attempt, kind, ran_ms, ran, id],

@@ -4,7 +4,7 @@
 //!
 //! | Topic | See |
 //! |---|---|
-//! | Typed messages and their handlers | [`Job`] |
+//! | Typed messages and their handlers | [`Job`], [`JobWithResult`] |
 //! | All queue operations, for untyped messages | [`Queue`] |
 //! | Sending or acknowledging in your own transaction | [`on`], [`Context::transaction`] |
 //! | Workers, closure handlers and batch handlers | [`worker`] |
@@ -21,9 +21,15 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+// rustdoc lists the methods of `Vtq` in the order of their modules. A first program needs these.
+mod connect;
+
+mod job;
+mod migrate;
+mod queue;
+
 pub mod batch;
 mod client;
-mod connect;
 mod duration;
 mod error;
 // For `vtq start` and the manual.
@@ -32,11 +38,8 @@ pub mod events;
 mod failure;
 #[doc(hidden)]
 pub mod input;
-mod job;
 mod message;
-mod migrate;
 mod name;
-mod queue;
 pub mod results;
 pub mod schedule;
 mod shards;
@@ -61,7 +64,7 @@ pub use error::{Error, ErrorKind, Result};
 pub use failure::{Failure, Reason};
 #[doc(hidden)]
 pub use failure::{error_summary, shorten_errors};
-pub use job::{Job, job_json};
+pub use job::{Job, JobKeys, JobWithResult, job_json};
 pub use message::payload::MAX_MESSAGE_BYTES;
 pub use message::{KIND_HEADER, Lease, Message, MessageId};
 pub use name::QueueName;

@@ -32,7 +32,7 @@ use crate::name::QueueName;
 use crate::queue::backoff::Backoff;
 use crate::queue::options::Created;
 pub use crate::queue::reschedule::{DueTime, RescheduleOutcome};
-use crate::queue::send::Outgoing;
+use crate::queue::send::{Keys, Outgoing, SendOptions};
 use crate::sql;
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
@@ -69,6 +69,11 @@ pub struct Schedule {
     headers: Map<String, Value>,
     /// The kind of a typed job. It is separate from `headers`, which the caller may replace.
     kind: Option<&'static str>,
+    /// The headers and the keys that a typed job declares. `headers` and `keys` override them.
+    #[debug(skip)]
+    job_headers: Map<String, Value>,
+    #[debug(skip)]
+    job_keys: Keys,
     delay: Option<Duration>,
     priority: Option<i16>,
     max_attempts: Option<u16>,
@@ -76,11 +81,7 @@ pub struct Schedule {
     policy: Map<String, Value>,
     expires_in: Option<Duration>,
     #[debug(skip)]
-    unique_key: Option<String>,
-    #[debug(skip)]
-    group_key: Option<String>,
-    #[debug(skip)]
-    exclusive_key: Option<String>,
+    keys: Keys,
 }
 
 impl Schedule {
@@ -105,14 +106,14 @@ impl Schedule {
             grace: Duration::from_secs(60),
             headers: Map::new(),
             kind: None,
+            job_headers: Map::new(),
+            job_keys: Keys::default(),
             delay: None,
             priority: None,
             max_attempts: None,
             policy: Map::new(),
             expires_in: None,
-            unique_key: None,
-            group_key: None,
-            exclusive_key: None,
+            keys: Keys::default(),
         }
     }
 
@@ -140,9 +141,18 @@ impl Schedule {
         self
     }
 
-    pub(crate) fn with_kind(mut self, kind: Option<&'static str>) -> Self {
-        self.kind = kind;
-        self
+    /// Applies what the type of a job declares.
+    pub(crate) fn of_job_type(self, kind: Option<&'static str>, declared: SendOptions) -> Self {
+        Self {
+            kind,
+            delay: declared.delay,
+            priority: declared.priority,
+            max_attempts: declared.max_attempts,
+            policy: declared.policy(),
+            job_headers: declared.headers,
+            job_keys: declared.keys,
+            ..self
+        }
     }
 
     /// Replaces the backoff and the timeout with the `policy` argument of `vtq.send`. For `vtq migrate --manifest`.
@@ -192,19 +202,19 @@ impl Schedule {
     /// Skips a run while a queued message has this key, such as the previous run. [`ScheduleInfo::overlap_total`] counts
     /// the skipped runs.
     pub fn unique_key(mut self, key: impl Into<String>) -> Self {
-        self.unique_key = Some(key.into());
+        self.keys.unique = Some(key.into());
         self
     }
 
     /// Adds the messages to a group, so that each run waits for the previous one.
     pub fn group_key(mut self, key: impl Into<String>) -> Self {
-        self.group_key = Some(key.into());
+        self.keys.group = Some(key.into());
         self
     }
 
     /// Sets the [exclusive key](crate::SendOptions::exclusive_key) of the messages. It cannot be combined with a group.
     pub fn exclusive_key(mut self, key: impl Into<String>) -> Self {
-        self.exclusive_key = Some(key.into());
+        self.keys.exclusive = Some(key.into());
         self
     }
 }
@@ -301,7 +311,9 @@ impl Vtq {
 /// Adds or updates a schedule, and calculates its next run without waiting for a worker.
 async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
     let what = format!("add schedule `{}`", schedule.name);
-    let mut headers = schedule.headers.clone();
+    let keys = schedule.keys.clone().or(schedule.job_keys.clone());
+    let mut headers = schedule.job_headers.clone();
+    headers.extend(schedule.headers.clone());
     headers.extend(schedule.kind.map(|kind| (KIND_HEADER.to_owned(), kind.into())));
     let headers = payload::encode_unless_empty("headers", &headers)?;
     let policy = payload::encode_unless_empty("policy", &schedule.policy)?;
@@ -321,9 +333,9 @@ async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
         &schedule.max_attempts.map(i32::from),
         &policy.as_deref().map(Json),
         &schedule.expires_in.map(Interval),
-        &schedule.unique_key,
-        &schedule.group_key,
-        &schedule.exclusive_key,
+        &keys.unique,
+        &keys.group,
+        &keys.exclusive,
     ];
     let is_new: bool = call::value(client, &what, sql::SCHEDULE_ADD, params).await?;
     let stored = match due(client, &schedule.name).await {

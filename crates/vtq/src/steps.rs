@@ -38,7 +38,8 @@ use sha2::{Digest, Sha256};
 
 use crate::error::Result;
 use crate::failure::Failure;
-use crate::job::{Job, outgoing, with_kind};
+use crate::job::messages::members;
+use crate::job::{Job, JobWithResult};
 use crate::message::{BatchId, MessageId};
 use crate::name::QueueName;
 use crate::queue::Queue;
@@ -145,6 +146,31 @@ impl Queue {
 
 /// Child jobs.
 impl Context {
+    /// Like [`call`](Self::call), for jobs that declare the type of their results.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_for_results<J: JobWithResult>(
+        &self,
+        name: &str,
+        jobs: &[J],
+    ) -> Result<Vec<J::Output>, Failure> {
+        self.call(name, jobs).await
+    }
+
+    /// Like [`call_with`](Self::call_with), for jobs that declare the type of their results.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    pub async fn call_for_results_with<J: JobWithResult>(
+        &self,
+        name: &str,
+        jobs: &[J],
+        options: &CallOptions,
+    ) -> Result<Vec<J::Output>, Failure> {
+        self.call_with(name, jobs, options).await
+    }
+
     /// Runs jobs as children, and returns their [results](Self::set_result) in order. The job is suspended until then, for
     /// up to 7 days. This is [`start`](Self::start) followed by [`wait`](Self::wait).
     ///
@@ -168,12 +194,15 @@ impl Context {
         self.wait_for(name, "signal", options.timeout, None, options.on_timeout).await
     }
 
-    /// Sends up to 10000 jobs as children, unless an earlier delivery has sent them under this name.
+    /// Sends up to 10000 jobs as children, unless an earlier delivery has sent them under this name. The options
+    /// override their type's [defaults](Job::send_defaults) one by one.
     ///
     /// # Errors
     /// As [`step`](Self::step). Children cannot have a unique key, a batch, or the group of their parent.
     pub async fn start<J: Job>(&self, name: &str, jobs: &[J], options: &SendOptions) -> Result<(), Failure> {
-        let children = standalone(&QueueName::new(J::QUEUE)?, &outgoing(jobs)?, &with_kind::<J>(options))?;
+        let queue = QueueName::new(J::QUEUE)?;
+        let (messages, options) = members(jobs, options)?;
+        let children = standalone(&queue, &messages, &options)?;
         self.start_children(name, children, digest(jobs)).await
     }
 }

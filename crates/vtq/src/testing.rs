@@ -235,6 +235,8 @@ async fn enqueued_by<J: Job, C: call::Caller>(client: &C) -> Result<Vec<J>> {
 }
 
 fn decode<J: Job>(queue: &QueueName, body: &RawValue) -> Result<J> {
-    payload::decode(body.get())
-        .map_err(|reason| Error::payload(format!("a message of queue `{queue}` cannot be decoded: {reason}")))
+    payload::parse_arguments(body.get()).map_err(|error| {
+        let reason = payload::explain::<J>(body.get(), &error);
+        Error::payload(format!("a message of queue `{queue}` cannot be decoded: {reason}"))
+    })
 }

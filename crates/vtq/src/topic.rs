@@ -12,8 +12,9 @@ use serde_json::{Map, Value};
 use tokio_postgres::GenericClient;
 
 use crate::client::Vtq;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::job::Job;
+use crate::job::messages::Sender;
 use crate::message::{Message, payload};
 use crate::name::QueueName;
 use crate::queue::backoff::Backoff;
@@ -37,18 +38,40 @@ pub struct Subscription {
     priority: Option<i16>,
     max_attempts: Option<u16>,
     policy: Map<String, Value>,
+    /// Why its job type cannot have a subscription.
+    problem: Option<String>,
 }
 
 impl Subscription {
     /// Creates a subscription. In the pattern, `*` matches one word of a topic, and `#` matches one or more words.
     pub fn new(queue: impl Into<String>, pattern: impl Into<String>) -> Self {
         let (queue, pattern) = (queue.into(), pattern.into());
-        Self { queue, pattern, kind: None, priority: None, max_attempts: None, policy: Map::new() }
+        Self {
+            queue,
+            pattern,
+            kind: None,
+            priority: None,
+            max_attempts: None,
+            policy: Map::new(),
+            problem: None,
+        }
     }
 
     /// Creates a subscription that runs each published message as a job of this type.
+    ///
+    /// It has the attempts, the backoff, the timeout and the priority that the type [declares](Job::send_defaults).
+    /// [`Vtq::subscribe`] rejects any other default. The keys come from the publisher, and not from [`Job::job_keys`].
     pub fn job<J: Job>(pattern: impl Into<String>) -> Self {
-        Self { kind: J::KIND.map(str::to_owned), ..Self::new(J::QUEUE, pattern) }
+        let subscription = Self { kind: J::KIND.map(str::to_owned), ..Self::new(J::QUEUE, pattern) };
+        match Sender::Subscription.options::<J>(None) {
+            Ok(declared) => Self {
+                priority: declared.priority,
+                max_attempts: declared.max_attempts,
+                policy: declared.policy(),
+                ..subscription
+            },
+            Err(error) => Self { problem: Some(error.to_string()), ..subscription },
+        }
     }
 
     /// Sets the [job kind](Job::KIND) of the copies. A queue gets one copy per kind. Default: the published kind.
@@ -121,7 +144,10 @@ impl Vtq {
     /// # SQL
     /// `vtq.subscribe`
     pub async fn subscribe(&self, subscription: &Subscription) -> Result<Created> {
-        let Subscription { queue, pattern, kind, priority, max_attempts, policy } = subscription;
+        let Subscription { queue, pattern, kind, priority, max_attempts, policy, problem } = subscription;
+        if let Some(problem) = problem {
+            return Err(Error::invalid(problem.clone()));
+        }
         QueueName::new(queue)?;
         let policy = payload::encode_unless_empty("policy", policy)?;
         let params: Params<'_> = &[

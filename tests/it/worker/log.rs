@@ -147,6 +147,22 @@ async fn job_type_that_overwrites_an_option_of_another_is_logged() {
     );
 }
 
+#[tokio::test]
+async fn create_logs_the_stored_option_that_it_replaces() {
+    let (log, _logging, _other) = start_log();
+    let fixture = Fixture::new(quick()).await;
+    fixture.vtq.create::<Nightly>().await.unwrap();
+    fixture.vtq.create::<Nightly>().await.unwrap();
+    let by_operator = r#"SELECT vtq.set_queue('nightly', '{"timeout": "2 h", "max_attempts": 9}')"#;
+    fixture.client.batch_execute(by_operator).await.unwrap();
+
+    fixture.vtq.create::<Nightly>().await.unwrap();
+
+    let [line] = &log.lines("WARN")[..] else { panic!("{}", log.text()) };
+    let change = "Nightly` has changed the queue nightly: timeout from ";
+    assert!(line.contains(change) && line.contains("declaration_changed"), "{line}");
+}
+
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Nightly {}
 

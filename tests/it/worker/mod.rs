@@ -18,6 +18,12 @@ mod fleet;
 mod interrupt;
 #[cfg(feature = "all-tests")]
 mod job;
+#[cfg(feature = "all-tests")]
+mod job_defaults;
+#[cfg(feature = "all-tests")]
+mod job_kinds;
+#[cfg(feature = "all-tests")]
+mod job_results;
 mod leases;
 #[cfg(feature = "all-tests")]
 mod limits;

@@ -55,6 +55,27 @@ fn refund<P>(cents: i64) -> Refund<P> {
     Refund { cents, version: std::marker::PhantomData }
 }
 
+#[derive(Serialize, Deserialize)]
+struct Capture(i64);
+
+impl Job for Capture {
+    const QUEUE: &'static str = "charges";
+    const KIND: Option<&'static str> = Some("capture");
+    type State = ();
+
+    fn send_defaults() -> SendOptions {
+        SendOptions::new().max_attempts(8).priority(3)
+    }
+
+    fn job_keys(&self) -> vtq::JobKeys {
+        vtq::JobKeys::new().unique(format!("capture/{}", self.0))
+    }
+
+    async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
 const DAY: Duration = Duration::from_secs(86_400);
 const ADD_RECEIPT: &str = "INSERT INTO receipt VALUES ($1)";
 
@@ -75,7 +96,7 @@ macro_rules! tests {
                 type State = sqlx::PgPool;
 
                 async fn run(self, pool: &sqlx::PgPool, context: Context) -> Result<(), Failure> {
-                    let is_first = context.message().unwrap().attempt == 1;
+                    let is_first = context.attempt() == 1;
                     context
                         .step_in_sqlx("book", pool, async |tx| {
                             sqlx::query(ADD_RECEIPT).bind(self.cents).execute(&mut *tx).await?;
@@ -171,6 +192,12 @@ macro_rules! tests {
                 let handler = handler_fn(move |_, context: Context| {
                     let pool = own_pool.clone();
                     async move {
+                        let once = StepOptions::new().attempts(1);
+                        let panicked = context.step_in_sqlx_with("panic", &once, &pool, async |tx| {
+                            sqlx::query(ADD_RECEIPT).bind(9_i64).execute(tx).await?;
+                            Ok("SW1A".parse::<u32>().unwrap())
+                        });
+                        assert!(panicked.await.unwrap_err().failed_step().is_some());
                         let options = StepOptions::new().attempts(3);
                         context
                             .step_in_sqlx_with("book", &options, &pool, async |tx| {
@@ -204,6 +231,22 @@ macro_rules! tests {
                 assert_eq!((copies[0].queue.as_str(), queue.peek(10).await.unwrap().len()), ("charges", 0));
                 tx.commit().await.unwrap();
                 assert_eq!(queue.peek(10).await.unwrap().len(), 3);
+            }
+
+            #[tokio::test]
+            async fn options_and_keys_of_a_job_type_apply_in_a_transaction() {
+                let (cluster, vtq, _) = queue().await;
+                let pool = sqlx::PgPool::connect(&cluster.url()).await.unwrap();
+                let mut tx = pool.begin().await.unwrap();
+                let mut on = vtq.on_sqlx(&mut tx);
+
+                on.enqueue(&Capture(1)).await.unwrap();
+                on.enqueue_batch(&[Capture(1), Capture(2)], &SendOptions::new().priority(0)).await.unwrap();
+                on.fan_out(&[Capture(2), Capture(3)], &vtq::batch::Batch::new()).await.unwrap();
+
+                let statement = "SELECT concat_ws(' ', unique_key, max_attempts, priority) FROM vtq.charges ORDER BY msg_id";
+                let stored: Vec<String> = sqlx::query_scalar(statement).fetch_all(&mut *tx).await.unwrap();
+                assert_eq!(stored, ["capture/1 8 3", "capture/2 8 0", "capture/3 8 3"]);
             }
 
             #[tokio::test]

@@ -3,8 +3,8 @@
 use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
-use crate::job::Job;
-use crate::message::KIND_HEADER;
+use crate::job::{Job, messages};
+use crate::message::{KIND_HEADER, payload};
 use crate::name::QueueName;
 use crate::queue::send::Outgoing;
 use crate::sql::wire::Json;
@@ -57,6 +57,7 @@ pub struct FollowUp {
     message: Outgoing,
     priority: Option<i16>,
     max_attempts: Option<u16>,
+    policy: Map<String, Value>,
 }
 
 impl FollowUp {
@@ -68,15 +69,25 @@ impl FollowUp {
         if message.has_keys() {
             return Err(Error::invalid("a follow-up cannot have a unique key, a group or an exclusive key"));
         }
-        Ok(Self { queue: QueueName::new(queue.as_ref())?, message, priority: None, max_attempts: None })
+        let queue = QueueName::new(queue.as_ref())?;
+        Ok(Self { queue, message, priority: None, max_attempts: None, policy: Map::new() })
     }
 
-    /// Creates a follow-up that enqueues a job.
+    /// Creates a follow-up that enqueues a job, with the [options](Job::send_defaults) of its type.
     ///
     /// # Errors
-    /// As [`Outgoing::new`].
+    /// As [`Outgoing::new`]. [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if the job has a key, or an
+    /// option other than its attempts, backoff, timeout, priority and headers.
     pub fn job<J: Job>(job: &J) -> Result<Self> {
-        Self::new(J::QUEUE, with_kind::<J>(Outgoing::new(job)?)?)
+        let mut declared = messages::Sender::FollowUp.options(Some(job))?;
+        declared.headers.extend(J::KIND.map(|kind| (KIND_HEADER.to_owned(), kind.into())));
+        let headers = payload::encode_unless_empty("headers", &declared.headers)?;
+        Ok(Self {
+            priority: declared.priority,
+            max_attempts: declared.max_attempts,
+            policy: declared.policy(),
+            ..Self::new(J::QUEUE, Outgoing { headers, ..Outgoing::new(job)? })?
+        })
     }
 
     /// Sets the priority. Default: 0, or the queue's last level if it has no level 0.
@@ -95,20 +106,13 @@ impl FollowUp {
     fn encode(&self) -> Json<String> {
         let sender = Sender::current();
         Json(format!(
-            r#"{{"queue":{},"message":{},"headers":{},"priority":{},"max_attempts":{}}}"#,
+            r#"{{"queue":{},"message":{},"headers":{},"priority":{},"max_attempts":{},"policy":{}}}"#,
             Value::from(self.queue.as_str()),
             self.message.body,
             sender.inject(self.message.headers.as_deref()).as_deref().unwrap_or("null"),
             Value::from(self.priority),
             Value::from(self.max_attempts),
+            Value::from((!self.policy.is_empty()).then(|| self.policy.clone())),
         ))
-    }
-}
-
-/// Sets the job's kind as the message's only header.
-pub(super) fn with_kind<J: Job>(message: Outgoing) -> Result<Outgoing> {
-    match J::KIND {
-        Some(kind) => message.headers(&Map::from_iter([(KIND_HEADER.to_owned(), kind.into())])),
-        None => Ok(message),
     }
 }

@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 
-use super::{Job, outgoing, with_kind};
+use super::{Job, messages};
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::on::{QueueOnSqlx, SqlxConnection, VtqOnSqlx};
-use crate::queue::send::{Outgoing, SendOptions};
+use crate::queue::send::SendOptions;
 use crate::queue::step::SignalOutcome;
 
 impl<C: SqlxConnection> VtqOnSqlx<'_, C> {
@@ -18,7 +18,9 @@ impl<C: SqlxConnection> VtqOnSqlx<'_, C> {
 
     /// As [`Vtq::enqueue_with`](crate::Vtq::enqueue_with).
     pub async fn enqueue_with<J: Job>(&mut self, job: &J, options: &SendOptions) -> Result<MessageId> {
-        self.queue(&QueueName::new(J::QUEUE)?).send_with(&Outgoing::new(job)?, &with_kind::<J>(options)).await
+        let queue = QueueName::new(J::QUEUE)?;
+        let (message, options) = messages::one(job, options)?;
+        self.queue(&queue).send_with(&message, &options).await
     }
 
     /// As [`Vtq::enqueue_batch`](crate::Vtq::enqueue_batch).
@@ -27,7 +29,9 @@ impl<C: SqlxConnection> VtqOnSqlx<'_, C> {
         jobs: &[J],
         options: &SendOptions,
     ) -> Result<Vec<MessageId>> {
-        self.queue(&QueueName::new(J::QUEUE)?).send_batch(&outgoing(jobs)?, &with_kind::<J>(options)).await
+        let queue = QueueName::new(J::QUEUE)?;
+        let (messages, options) = messages::many(jobs, options)?;
+        self.queue(&queue).send_batch(&messages, &options).await
     }
 
     /// As [`QueueOnSqlx::signal`], for a job of the type `J`.

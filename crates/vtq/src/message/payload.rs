@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use super::precision;
+use super::{precision, reorder};
 use crate::error::{Error, Result};
 
 /// The maximum size of a message's payload or headers, as JSON text.
@@ -79,7 +79,22 @@ fn is_plain(text: &str) -> bool {
 
 /// Deserializes stored JSON. The error is a reason that quotes no value.
 pub(crate) fn decode<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    serde_json::from_str(text).map_err(|error| reason(&error) + precision::advice::<T>(text))
+    reorder::parse(text).map_err(|error| explain::<T>(text, &error))
+}
+
+/// Deserializes the payload of a typed handler. The error includes values, so it may be stored but not logged.
+///
+/// It also reads `null` as `{}`, so that a unit struct, whose payload is `null`, can gain optional fields.
+pub(crate) fn parse_arguments<T: DeserializeOwned>(text: &str) -> serde_json::Result<T> {
+    match reorder::parse(text) {
+        Err(error) if text == "null" => serde_json::from_str("{}").map_err(|_| error),
+        parsed => parsed,
+    }
+}
+
+/// Says why a text is not a `T`, without quoting a value.
+pub(crate) fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> String {
+    reason(error) + precision::advice::<T>(text)
 }
 
 /// Returns the message of a `serde` error without the offending value, which is payload and must not be logged. Names

@@ -2,7 +2,7 @@
 
 mod copy;
 pub(crate) mod description;
-mod headers;
+pub(crate) mod headers;
 mod key;
 mod once;
 mod options;
@@ -14,6 +14,7 @@ use tokio_postgres::Row;
 
 use self::description::Described;
 use self::headers::Headers;
+pub(crate) use self::key::Keys;
 pub use self::key::{OnConflict, SendOutcome, SendReport, UniqueUntil};
 pub use self::options::SendOptions;
 pub use self::outgoing::Outgoing;
@@ -98,7 +99,7 @@ async fn send_plain<C: Caller>(
     (messages, headers): (impl Param, impl Param),
     options: &SendOptions,
 ) -> Result<Vec<Row>> {
-    let policy = options.policy()?;
+    let policy = options.encoded_policy()?;
     let params: Params<'_> = &[
         &queue.as_str(),
         &messages,

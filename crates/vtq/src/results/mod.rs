@@ -1,6 +1,7 @@
 //! The results and the progress of messages.
 //!
-//! A sender asks for a result with [`SendOptions::keep_result`](crate::SendOptions::keep_result), and waits with
+//! A [`JobWithResult`](crate::JobWithResult) declares the type of its result. For any other message, a sender asks for a
+//! result with [`SendOptions::keep_result`](crate::SendOptions::keep_result), and waits with
 //! [`Queue::wait_for_result`]. A handler supplies it with [`Context::set_result`](crate::Context::set_result).
 //!
 //! ```no_run

@@ -104,21 +104,20 @@ impl Capsule {
 
     /// Creates a worker pool for one job type.
     pub(crate) fn of_job(queue: &str, kind: Option<&'static str>, handler: impl Handler) -> Self {
-        let handler: Arc<dyn AnyHandler> = Arc::new(handler);
-        let jobs = Kinds(vec![(kind, handler)]);
+        let jobs = Kinds::of(kind, handler);
         Self { jobs: jobs.clone(), ..Self::new([queue], jobs) }
     }
 
     /// Returns whether both pools run job types of the same queue.
     fn can_merge(&self, other: &Self) -> bool {
-        self.queues == other.queues && !self.jobs.0.is_empty() && !other.jobs.0.is_empty()
+        self.queues == other.queues && !self.jobs.types.is_empty() && !other.jobs.types.is_empty()
     }
 
     fn merge(&mut self, other: Self) {
         if other.has_custom_concurrency {
             (self.concurrency, self.has_custom_concurrency) = (other.concurrency, true);
         }
-        self.jobs.0.extend(other.jobs.0);
+        self.jobs.types.extend(other.jobs.types);
         self.handler = Arc::new(self.jobs.clone());
     }
 

@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::admin::dead_letters::DeadLetterDetail;
 use crate::client::Vtq;
 use crate::error::{Result, chain};
+use crate::job::kindless;
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::queue::Queue;
@@ -147,7 +148,7 @@ struct Hooks {
 
 impl Hooks {
     fn of(builder: &WorkerBuilder) -> Self {
-        let pools = builder.capsules.iter().filter(|capsule| capsule.jobs.0.len() == 1);
+        let pools = builder.capsules.iter().filter(|capsule| capsule.jobs.types.len() == 1);
         let single_type_queues = pools.flat_map(|capsule| capsule.queues.clone()).collect();
         Self {
             vtq: builder.vtq.clone(),
@@ -193,7 +194,9 @@ impl Hooks {
 
     async fn run(&self, hooks: &[&DeadLetterHook], queue: &QueueName, letter: DeadLetterDetail) {
         let kind = letter.kind();
-        let runs_as_any = kind.is_none() && self.single_type_queues.iter().any(|name| name == queue.as_str());
+        let runs_as_any = kind.is_none()
+            && self.single_type_queues.iter().any(|name| name == queue.as_str())
+            && !kindless::is_known(queue.as_str());
         for hook in
             hooks.iter().filter(|hook| hook.job.is_none_or(|(_, own)| own == kind.as_deref() || runs_as_any))
         {

@@ -35,6 +35,11 @@ pub(super) fn unknown_kind(kind: Option<&str>) {
     log_event!(TARGET, UNKNOWN_KIND, kind = kind.map(clean));
 }
 
+/// Logs that a message without a kind runs as the queue's only job type. The attempt's span names the message.
+pub(super) fn kind_assumed(queue: &QueueName, kind: &str) {
+    log_event!(TARGET, KIND_ASSUMED, queue = display(queue), kind);
+}
+
 /// Logs the error with which a worker ends. The application may never see its result, as after `tokio::spawn`.
 pub(super) fn failed(error: &Error) {
     log_event!(TARGET, FAILED, error = clean(&chain(error)));

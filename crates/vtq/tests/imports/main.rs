@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod released_api;
+mod released_jobs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

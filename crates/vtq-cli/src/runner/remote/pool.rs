@@ -1,7 +1,7 @@
 //! The handler of a worker pool whose jobs run in other processes.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -19,6 +19,7 @@ use super::unsent::Payload;
 use super::{Remote, Sent, Target, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;
+use crate::runner::log::Line;
 use crate::runner::reply;
 use crate::runner::run_result::{ErrorInfo, RunResult};
 
@@ -34,6 +35,8 @@ pub(in crate::runner) struct Pool {
     queues: Vec<QueuePattern>,
     /// Whether a process is also asked to run the kinds that its manifest lacks.
     finds_kinds: bool,
+    /// Whether a message without a kind has run as the only kind of its queue.
+    has_assumed_kind: Arc<AtomicBool>,
     defer: Duration,
     /// The number of jobs after which a process is replaced.
     max_jobs: Option<u64>,
@@ -70,6 +73,7 @@ impl Pool {
             remote: remote.clone(),
             queues: kinds.into_iter().map(|(queue, _)| queue).collect(),
             finds_kinds,
+            has_assumed_kind: Arc::default(),
             defer: args.defer,
             max_jobs: args.max_jobs,
             is_exact: args.once || args.max_jobs == Some(1),
@@ -163,7 +167,12 @@ impl Pool {
         kinds.sort_unstable();
         kinds.dedup();
         let (kind, unknown) = match select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str()))) {
-            Ok(position) => (Some(kinds[position].clone()), None),
+            Ok(position) => {
+                if message.is_without_kind() {
+                    self.warn_of_assumed_kind(kinds[position], context);
+                }
+                (Some(kinds[position].clone()), None)
+            }
             Err(outcome) => (message.kind(), Some(unknown_kind(&message, outcome))),
         };
         let may_know_kind = unknown.is_none() || self.finds_kinds && kind.is_some();
@@ -192,6 +201,13 @@ impl Pool {
             sent
         });
         Dispatched { attempt, sent, unknown }
+    }
+
+    fn warn_of_assumed_kind(&self, kind: &str, context: &Context) {
+        if !self.has_assumed_kind.swap(true, Ordering::Relaxed) {
+            let line = Line::of(vtq::events::KIND_ASSUMED).queue(context.queue()).with("kind", kind);
+            self.remote.0.log.emit(line);
+        }
     }
 
     /// Waits for the end of a job, and returns its result.

@@ -68,10 +68,15 @@ fn keys(keys: &Keys) -> impl Iterator<Item = (&'static str, Value)> {
 }
 
 fn defaults(queue: &QueueName, options: &SendOptions) -> Map<String, Value> {
+    let all = std::iter::once(("queue", queue.as_str().into())).chain(given_options(options));
+    all.map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+/// Returns the options that are set, except the headers, as the keys and values of a description.
+pub(crate) fn given_options(options: &SendOptions) -> impl Iterator<Item = (&'static str, Value)> {
     let seconds = |duration: Duration| Value::from(duration.as_micros() as f64 / 1e6);
     let time = |at: DateTime<Utc>| Value::from(at.to_rfc3339_opts(SecondsFormat::Micros, true));
     let given = [
-        ("queue", Some(queue.as_str().into())),
         ("delay", options.delay.map(seconds)),
         ("visible_at", options.visible_at.map(time)),
         ("priority", options.priority.map(Value::from)),
@@ -88,7 +93,7 @@ fn defaults(queue: &QueueName, options: &SendOptions) -> Map<String, Value> {
         ("keep_result", options.keep_result.map(seconds)),
     ];
     let given = given.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    given.chain(keys(&options.keys)).map(|(name, value)| (name.to_owned(), value)).collect()
+    given.chain(keys(&options.keys))
 }
 
 #[cfg(test)]

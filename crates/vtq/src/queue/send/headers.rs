@@ -10,20 +10,20 @@ use crate::sql::wire::Json;
 use crate::trace::Sender;
 
 /// The headers of the messages of one send, with the sender's trace context.
-pub(super) struct Headers {
+pub(crate) struct Headers {
     sender: Sender,
     shared: Option<String>,
 }
 
 impl Headers {
-    pub(super) fn of(options: &SendOptions) -> Result<Self> {
+    pub(crate) fn of(options: &SendOptions) -> Result<Self> {
         let sender = Sender::current();
         let headers = payload::encode_unless_empty("headers", &options.headers)?;
         Ok(Self { shared: sender.inject(headers.as_deref()).map(Cow::into_owned), sender })
     }
 
     /// Returns the message's headers, or else the headers from the options.
-    pub(super) fn of_message<'a>(&'a self, message: &'a Outgoing) -> Option<Cow<'a, str>> {
+    pub(crate) fn of_message<'a>(&'a self, message: &'a Outgoing) -> Option<Cow<'a, str>> {
         match message.headers.as_deref() {
             Some(own) => self.sender.inject(Some(own)),
             None => self.shared.as_deref().map(Cow::Borrowed),

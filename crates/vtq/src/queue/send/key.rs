@@ -94,8 +94,32 @@ impl SendOutcome {
 
 /// The keys of one message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Keys {
-    pub(super) unique: Option<String>,
-    pub(super) group: Option<String>,
-    pub(super) exclusive: Option<String>,
+pub(crate) struct Keys {
+    pub(crate) unique: Option<String>,
+    pub(crate) group: Option<String>,
+    pub(crate) exclusive: Option<String>,
+}
+
+impl Keys {
+    /// Removes the keys that `given` overrides. A group and an exclusive key override each other, because a message cannot
+    /// have both.
+    pub(crate) fn except(mut self, given: &Self) -> Self {
+        if given.unique.is_some() {
+            self.unique = None;
+        }
+        if given.group.is_some() || given.exclusive.is_some() {
+            (self.group, self.exclusive) = (None, None);
+        }
+        self
+    }
+
+    /// Adds the defaults that these keys do not override.
+    pub(crate) fn or(self, defaults: Self) -> Self {
+        let defaults = defaults.except(&self);
+        Self {
+            unique: self.unique.or(defaults.unique),
+            group: self.group.or(defaults.group),
+            exclusive: self.exclusive.or(defaults.exclusive),
+        }
+    }
 }

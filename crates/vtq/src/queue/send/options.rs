@@ -10,29 +10,29 @@ use crate::error::Result;
 use crate::message::{BatchId, payload};
 use crate::queue::backoff::Backoff;
 
-/// Options for a send. Unset options come from the queue.
+/// Options for a send. Unset options come from the [job type](crate::Job::send_defaults), or else from the queue.
 ///
 /// `Debug` shows the number of headers, but not their contents.
-#[derive(derive_more::Debug, Clone, Default)]
+#[derive(derive_more::Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct SendOptions {
     #[debug("{}", headers.len())]
-    pub(super) headers: Map<String, Value>,
-    pub(super) delay: Option<Duration>,
+    pub(crate) headers: Map<String, Value>,
+    pub(crate) delay: Option<Duration>,
     pub(super) visible_at: Option<DateTime<Utc>>,
-    pub(super) priority: Option<i16>,
-    pub(super) max_attempts: Option<u16>,
+    pub(crate) priority: Option<i16>,
+    pub(crate) max_attempts: Option<u16>,
     pub(super) backoff: Option<Value>,
     pub(super) timeout: Option<Option<Duration>>,
     pub(super) expires_at: Option<DateTime<Utc>>,
     pub(super) retry_until: Option<DateTime<Utc>>,
-    pub(super) keys: Keys,
+    pub(crate) keys: Keys,
     pub(super) unique_until: Option<UniqueUntil>,
     pub(super) unique_for: Option<Duration>,
     pub(super) on_conflict: Option<OnConflict>,
     pub(super) max_wait: Option<Duration>,
     pub(super) batch_id: Option<BatchId>,
-    pub(super) keep_result: Option<Duration>,
+    pub(crate) keep_result: Option<Duration>,
 }
 
 impl SendOptions {
@@ -174,6 +174,43 @@ impl SendOptions {
         self
     }
 
+    /// Adds the defaults that these options do not override.
+    pub(crate) fn or(self, defaults: Self) -> Self {
+        let mut headers = defaults.headers;
+        headers.extend(self.headers);
+        // A message cannot have both.
+        let (delay, visible_at) = match (self.delay, self.visible_at) {
+            (None, None) => (defaults.delay, defaults.visible_at),
+            given => given,
+        };
+        let on_conflict = self.on_conflict.or(defaults.on_conflict);
+        let is_debounced = on_conflict == Some(OnConflict::Replace) && delay.is_some();
+        Self {
+            headers,
+            delay,
+            visible_at,
+            priority: self.priority.or(defaults.priority),
+            max_attempts: self.max_attempts.or(defaults.max_attempts),
+            backoff: self.backoff.or(defaults.backoff),
+            timeout: self.timeout.or(defaults.timeout),
+            expires_at: self.expires_at.or(defaults.expires_at),
+            retry_until: self.retry_until.or(defaults.retry_until),
+            keys: self.keys.or(defaults.keys),
+            unique_until: self.unique_until.or(defaults.unique_until),
+            unique_for: self.unique_for.or(defaults.unique_for),
+            on_conflict,
+            max_wait: self.max_wait.or(defaults.max_wait.filter(|_| is_debounced)),
+            batch_id: self.batch_id.or(defaults.batch_id),
+            keep_result: self.keep_result.or(defaults.keep_result),
+        }
+    }
+
+    /// Removes the options that the database rejects if no message has a unique key.
+    pub(crate) fn remove_unique_options(&mut self) {
+        (self.unique_until, self.unique_for) = (None, None);
+        (self.on_conflict, self.max_wait) = (None, None);
+    }
+
     /// Returns whether the per-queue send functions accept all of these options.
     pub(super) fn is_plain(&self) -> bool {
         let durations = [self.unique_for, self.max_wait, self.keep_result];
@@ -185,7 +222,12 @@ impl SendOptions {
             && self.batch_id.is_none()
     }
 
-    pub(super) fn policy(&self) -> Result<Option<String>> {
+    pub(super) fn encoded_policy(&self) -> Result<Option<String>> {
+        payload::encode_unless_empty("policy", &self.policy())
+    }
+
+    /// Returns the backoff and the timeout as the `policy` argument of `vtq.send`.
+    pub(crate) fn policy(&self) -> Map<String, Value> {
         let mut policy = Map::new();
         if let Some(backoff) = &self.backoff {
             policy.insert("backoff".into(), backoff.clone());
@@ -193,6 +235,6 @@ impl SendOptions {
         if let Some(timeout) = self.timeout {
             policy.insert("timeout".into(), timeout.map(|limit| limit.as_secs_f64()).into());
         }
-        payload::encode_unless_empty("policy", &policy)
+        policy
     }
 }

@@ -17,7 +17,7 @@ pub struct Outgoing {
     pub(crate) body: String,
     #[debug("{} bytes", headers.as_ref().map_or(0, String::len))]
     pub(crate) headers: Option<String>,
-    pub(super) keys: Keys,
+    pub(crate) keys: Keys,
 }
 
 impl Outgoing {

@@ -36,7 +36,7 @@ pub(crate) async fn publish<C: Driver>(
     let unsupported = [
         ("priority", options.priority.is_some()),
         ("max_attempts", options.max_attempts.is_some()),
-        ("backoff or timeout", options.policy()?.is_some()),
+        ("backoff or timeout", options.encoded_policy()?.is_some()),
         ("retry_until", options.retry_until.is_some()),
         ("unique_key and its options", has_unique_options || all_keys().any(|keys| keys.unique.is_some())),
         ("batch_id", options.batch_id.is_some()),

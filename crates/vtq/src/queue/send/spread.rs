@@ -144,9 +144,7 @@ impl<'a> Call<'a> {
     async fn send_to(self, shard: Vtq, part: &Part) -> Result<Answers> {
         let mut options = self.options.clone();
         if self.has_unique && !has_own_unique_key(part) {
-            // The database rejects these options if no message has a unique key.
-            (options.unique_until, options.unique_for) = (None, None);
-            (options.on_conflict, options.max_wait) = (None, None);
+            options.remove_unique_options();
         }
         let messages = part.iter().map(|(_, message)| Ok(message.clone())).collect();
         let client = shard.client().await?;

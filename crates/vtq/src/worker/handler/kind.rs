@@ -1,10 +1,13 @@
 //! Dispatch on job kinds. The rules here also apply to the workers of other languages.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::failure::Failure;
+use crate::job::kindless;
 use crate::message::Message;
+use crate::name::QueueName;
 use crate::queue::step;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::Outcome;
@@ -82,21 +85,44 @@ impl Context {
 
 /// The job types of one queue.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Kinds(pub(crate) Vec<(Option<&'static str>, Arc<dyn AnyHandler>)>);
+pub(crate) struct Kinds {
+    pub(crate) types: Vec<(Option<&'static str>, Arc<dyn AnyHandler>)>,
+    /// Whether a message without a kind has run as a type that has one.
+    has_assumed: Arc<AtomicBool>,
+}
 
 impl Kinds {
+    pub(crate) fn of(kind: Option<&'static str>, handler: impl Handler) -> Self {
+        Self { types: vec![(kind, Arc::new(handler))], has_assumed: Arc::default() }
+    }
+
     /// Returns a kind that two job types have.
     pub(crate) fn duplicate(&self) -> Option<Option<&'static str>> {
-        let kinds = || self.0.iter().map(|(kind, _)| *kind);
+        let kinds = || self.types.iter().map(|(kind, _)| *kind);
         kinds().find(|kind| kinds().filter(|other| other == kind).count() > 1)
+    }
+
+    /// Like [`select_kind`], but leaves a message without a kind to a job type without one that this process knows.
+    fn select(&self, message: &Message, queue: &QueueName) -> Result<&Arc<dyn AnyHandler>, Outcome> {
+        let (kind, handler) = &self.types[select_kind(message, self.types.iter().map(|(kind, _)| *kind))?];
+        if let Some(kind) = kind
+            && message.is_without_kind()
+        {
+            if kindless::is_known(queue.as_str()) {
+                return Err(unknown(message, None));
+            }
+            if !self.has_assumed.swap(true, Ordering::Relaxed) {
+                log::kind_assumed(queue, kind);
+            }
+        }
+        Ok(handler)
     }
 }
 
 impl Handler for Kinds {
     async fn handle(&self, message: Message, context: Context) -> Outcome {
-        let selected = select_kind(&message, self.0.iter().map(|(kind, _)| *kind));
-        match selected {
-            Ok(position) => self.0[position].1.start(message, context).await,
+        match self.select(&message, &context.queue) {
+            Ok(handler) => handler.start(message, context).await,
             Err(outcome) => {
                 if message.lease.read_ct == 1 {
                     log::unknown_kind(message.kind().as_deref());

@@ -130,7 +130,7 @@ pub(crate) fn typed<T: DeserializeOwned>(
     message: Message,
     mut context: Context,
 ) -> Result<(T, Context), Outcome> {
-    match message.parse::<T>() {
+    match payload::parse_arguments::<T>(message.body.get()) {
         Ok(body) => {
             context.message = Some(message);
             Ok((body, context))

@@ -57,6 +57,8 @@ pub(crate) struct Fields {
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     pub(crate) result: Option<Box<HandlerResult>>,
+    /// Whether the job's type declares a result that its sender has asked for.
+    pub(crate) owes_result: bool,
     pub(crate) progress: Option<Box<ProgressReport>>,
     pub(crate) blame: Option<Blame>,
     /// Whether this worker has no handler for the message's kind.

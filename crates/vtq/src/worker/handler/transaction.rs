@@ -115,8 +115,9 @@ impl Transaction {
     /// The handler's return value is then ignored.
     ///
     /// # Errors
-    /// Returns [`ErrorKind::Refused`] if the message was redelivered, cancelled or suspended, and otherwise the database's error.
-    /// Nothing is committed after an error, unless the connection was lost during the commit.
+    /// Returns [`ErrorKind::Refused`] if the message was redelivered, cancelled or suspended, or if a
+    /// [`JobWithResult`](crate::JobWithResult) has not set its result. Otherwise it returns the database's error. Nothing
+    /// is committed after an error, unless the connection was lost during the commit.
     /// # Cancel safety
     /// Not cancel safe. If the future is dropped, the commit may still succeed.
     pub async fn done(mut self) -> Result<()> {
@@ -171,6 +172,14 @@ pub(super) async fn acknowledge(
         return Err(Error::new(ErrorKind::Refused, message));
     }
     let result = record.output().result.clone();
+    if result.is_none() && record.output().owes_result {
+        let message = format!(
+            "message {} of queue `{queue}` would be completed without its result, so the transaction is rolled back: \
+            call `Context::set_result` first",
+            lease.id
+        );
+        return Err(Error::new(ErrorKind::Refused, message));
+    }
     let settled = match result {
         Some(value) => result::ack_results(client, queue, &[(lease, &value)], worker).await?,
         None => settle::ack(client, queue, &[lease], Some(worker)).await?,

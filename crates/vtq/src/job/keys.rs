@@ -1,0 +1,36 @@
+//! The keys that a job computes from its value.
+
+use crate::queue::send::Keys;
+
+/// The keys of one job, which [`Job::job_keys`](crate::Job::job_keys) returns.
+///
+/// A key applies to the whole queue. To keep job types apart, start it with the type's name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[must_use]
+pub struct JobKeys(pub(super) Keys);
+
+impl JobKeys {
+    /// Creates an empty set of keys.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Prevents duplicates; see [`SendOptions::unique_key`](crate::SendOptions::unique_key).
+    pub fn unique(mut self, key: impl Into<String>) -> Self {
+        self.0.unique = Some(key.into());
+        self
+    }
+
+    /// Runs the jobs with this key in order; see [`SendOptions::group_key`](crate::SendOptions::group_key).
+    pub fn group(mut self, key: impl Into<String>) -> Self {
+        self.0.group = Some(key.into());
+        self
+    }
+
+    /// Limits the concurrency of the jobs with this key; see
+    /// [`SendOptions::exclusive_key`](crate::SendOptions::exclusive_key).
+    pub fn exclusive(mut self, key: impl Into<String>) -> Self {
+        self.0.exclusive = Some(key.into());
+        self
+    }
+}
