@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use sqlx::{PgConnection, PgPool};
-use vtq::{Context, Failure, Job};
+use vtq::{Context, Failure, Job, JobKeys, SendOptions};
 
 /// The name of the signal that carries a [`Review`].
 pub const REVIEW: &str = "review";
@@ -33,6 +33,14 @@ impl Job for Fulfil {
     const QUEUE: &'static str = "orders";
     const KIND: Option<&'static str> = Some("fulfil");
     type State = PgPool;
+
+    fn send_defaults() -> SendOptions {
+        SendOptions::new().max_attempts(10).timeout(Duration::from_secs(60))
+    }
+
+    fn job_keys(&self) -> JobKeys {
+        JobKeys::new().unique(format!("fulfil/{}", self.order))
+    }
 
     async fn run(self, pool: &PgPool, context: Context) -> Result<(), Failure> {
         // A refund uses the saved amount, even if a deployment has changed the prices in the meantime.

@@ -10,7 +10,7 @@ use axum_server::Handle;
 use axum_server::tls_rustls::RustlsConfig;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
-use vtq::{Vtq, Worker};
+use vtq::{ConnectOptions, Vtq, Worker};
 
 use crate::fulfil::Fulfil;
 
@@ -26,7 +26,9 @@ pub struct Shop {
 impl Shop {
     /// Connects, and creates the tables and the queue.
     pub async fn open(url: &str) -> anyhow::Result<Self> {
-        let (pool, vtq) = (PgPool::connect(url).await?, Vtq::connect(url).await?);
+        // Both take what the URL lacks from libpq's variables, such as PGPASSWORD and PGSSLMODE.
+        let pool = PgPool::connect(url).await?;
+        let vtq = ConnectOptions::from_url(url)?.with_env()?.connect().await?;
         sqlx::raw_sql(include_str!("schema.sql")).execute(&pool).await?;
         vtq.migrate().await?;
         vtq.create::<Fulfil>().await?;

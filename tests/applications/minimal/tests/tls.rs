@@ -1,4 +1,4 @@
-//! TLS without a provider, and with the application's.
+//! TLS without a provider, with the application's, and with the one that the README enables.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -43,6 +43,21 @@ async fn assert_refused(cluster: &Cluster, feature: &str) {
 #[tokio::test]
 async fn missing_provider_is_named_and_never_leads_to_plaintext() {
     assert_refused(&server("TLSv1.3"), "feature `ring` or `aws-lc-rs`").await;
+}
+
+#[cfg(not(feature = "own-tls"))]
+#[test]
+fn program_of_the_readme_runs_its_job_over_tls() {
+    let cluster = server("TLSv1.2");
+    let program = std::env::var("README_PROGRAM").expect("tests/applications/check builds the program");
+
+    let output = Command::new(program)
+        .env("DATABASE_URL", cluster.url())
+        .env("PGSSLMODE", "require")
+        .output()
+        .unwrap();
+
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "Welcome, ann@example.com\n", "{output:?}");
 }
 
 #[cfg(feature = "own-tls")]
