@@ -6,6 +6,7 @@ mod digest;
 mod file;
 pub(crate) mod functions;
 mod history;
+pub(crate) mod import;
 mod options;
 mod owner;
 mod pgmq;
@@ -158,9 +159,6 @@ impl Vtq {
         )
     }
 }
-
-// Declared here, so that rustdoc lists its methods after `migrate`.
-pub(crate) mod import;
 
 /// Rewords a permission error to name the missing GRANT. Returns it unchanged if none is found.
 async fn name_missing_privilege<C: Caller>(client: &C, error: Error) -> Error {
