@@ -1,6 +1,6 @@
 -- vtq."_QUEUE.due_lanes": lanes with due arrivals, in the order in which an admission takes them.
 --   at       the current time
---   returns  up to 240 lanes, with duplicates
+--   returns  up to max_lanes + max_oldest lanes, with duplicates
 --   writes   vtq._cursor
 --   index    _QUEUE_arrivals, _QUEUE_arriving, _QUEUE_lanes, _QUEUE_line, primary key
 -- Usually the oldest arrivals name all such lanes. A backlog may hide others, so then the lanes also take turns by name.
@@ -16,6 +16,18 @@ SET jit = off
 AS $body$
 #variable_conflict use_variable
 DECLARE
+    -- How many of the oldest arrivals are always checked.
+    max_oldest CONSTANT integer := 200;
+    -- How many lanes one admission takes.
+    max_lanes CONSTANT integer := 40;
+    -- The places among those for the newest sends, and for the oldest lanes with nothing to run. The walk by name gets the rest.
+    max_newest CONSTANT integer := 16;
+    max_idle CONSTANT integer := 20;
+    newest_per_priority CONSTANT integer := 4;
+    -- The walk needs one more step to wrap around, and one to find where the next walk begins.
+    max_steps CONSTANT integer := max_lanes + 2;
+    -- How many arrivals that are not due one step may pass.
+    max_passed CONSTANT integer := 250;
     oldest text[];
     lanes text[];
     -- The cursor has a message of the lane at which the walk continues, because other queues' workers may not see its key.
@@ -30,9 +42,9 @@ BEGIN
         SELECT m.lane FROM vtq."QUEUE" AS m
         WHERE vtq._is_arriving(m) AND m.arrives_at <= at
         ORDER BY m.arrives_at, m.msg_id
-        LIMIT 200
+        LIMIT max_oldest
     );
-    IF cardinality(oldest) < 200 THEN
+    IF cardinality(oldest) < max_oldest THEN
         RETURN oldest;
     END IF;
 
@@ -46,16 +58,16 @@ BEGIN
                 SELECT m.lane, m.arrives_at FROM vtq."QUEUE" AS m
                 WHERE m.priority = l.priority
                 ORDER BY m.ready_at DESC, m.msg_id DESC
-                LIMIT 4
+                LIMIT newest_per_priority
             ) AS s
             WHERE s.arrives_at <= at AND s.lane <> oldest[1]
         ) AS n
-        LIMIT 16
+        LIMIT max_newest
     );
     -- The oldest lanes that have nothing to run. With ascending keys, the walk may follow the new ones without wrapping.
     lanes := lanes || ARRAY(
         SELECT o.lane
-        FROM (SELECT u.lane FROM unnest(oldest) WITH ORDINALITY AS u (lane, n) GROUP BY u.lane ORDER BY min(u.n) LIMIT 20) AS o
+        FROM (SELECT u.lane FROM unnest(oldest) WITH ORDINALITY AS u (lane, n) GROUP BY u.lane ORDER BY min(u.n) LIMIT max_idle) AS o
         WHERE o.lane <> ALL (lanes) AND (
             SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.lane = o.lane AND vtq._is_admitted(m)
             ORDER BY vtq._lane_position(m) DESC, m.msg_id DESC LIMIT 1
@@ -76,8 +88,8 @@ BEGIN
     WHERE vtq._is_arriving(m) AND m.lane >= first_lane
     ORDER BY m.lane, m.arrives_at
     LIMIT 1;
-    FOR step IN 1..42 LOOP
-        EXIT WHEN next_lane IS NOT NULL AND (cardinality(lanes) = 40 OR step = 42);
+    FOR step IN 1..max_steps LOOP
+        EXIT WHEN next_lane IS NOT NULL AND (cardinality(lanes) = max_lanes OR step = max_steps);
         EXIT WHEN has_wrapped AND (next_lane < first_lane) IS NOT TRUE;
         IF is_due AND next_lane <> ALL (lanes) THEN
             lanes := lanes || next_lane;
@@ -89,16 +101,16 @@ BEGIN
         ORDER BY m.lane, m.arrives_at
         LIMIT 1;
         CONTINUE WHEN is_due IS NOT FALSE;
-        -- Stop at the next entry that is due, or after 250 that are not.
+        -- Stop at the next entry that is due, or after max_passed that are not.
         SELECT e.lane, e.msg_id, e.arrives_at <= at INTO next_lane, next_id, is_due
         FROM (
             SELECT m.lane, m.msg_id, m.arrives_at, row_number() OVER (ORDER BY m.lane, m.arrives_at ROWS UNBOUNDED PRECEDING) AS n
             FROM vtq."QUEUE" AS m
             WHERE vtq._is_arriving(m) AND m.lane > next_lane
             ORDER BY m.lane, m.arrives_at
-            LIMIT 250
+            LIMIT max_passed
         ) AS e
-        WHERE e.arrives_at <= at OR e.n = 250
+        WHERE e.arrives_at <= at OR e.n = max_passed
         LIMIT 1;
     END LOOP;
     IF next_id <> place THEN
