@@ -152,7 +152,7 @@ BEGIN
             WHEN m.state = 'in_flight' AND m.is_suspect AND m.holder > 0 AND NOT waits_for_dlq THEN
                 '; its previous delivery recorded no outcome, so it may have crashed a worker'
             WHEN m.state IN ('delayed', 'retrying', 'waiting') AND history -> -1 ->> 'reason' = vtq._postponement_reason() THEN
-                '; it must run alone after a crash, and too many other jobs wait for that'
+                '; it must run in an extra process after a crash, and too many other jobs wait for that'
             WHEN m.due_at > at AND m.vt < m.due_at THEN
                 format('. Setting the column vt does not make a message due. To run it now: vtq retry %s/%s', queue, msg_id)
             ELSE ''

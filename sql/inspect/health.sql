@@ -233,7 +233,7 @@ AS $$
 BEGIN
     RETURN QUERY EXECUTE format($sql$
         SELECT min(a.ended_at),
-            'crashes have left at least ' || vtq._number(count(*), 'job') || ' waiting to run alone'
+            'crashes have left at least ' || vtq._number(count(*), 'job') || ' waiting for an extra process'
         FROM (
             SELECT r.msg_id, r.read_ct, r.reason, r.ended_at FROM vtq.%2$I AS r
             WHERE r.ended_at >= $1

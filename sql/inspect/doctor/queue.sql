@@ -3,7 +3,7 @@
 -- Finding queue.handler_unavailable: A worker cannot start or reach its handler.
 -- Finding queue.unknown_kind: No worker has had a handler for the kind of some jobs.
 -- Finding queue.outcomes_not_recorded: A worker cannot record outcomes, so finished jobs stay in flight.
--- Finding queue.suspects_waiting: Crashes have left more jobs to run alone than the workers can hold.
+-- Finding queue.suspects_waiting: Crashes have left more jobs waiting for an extra process than the workers can hold.
 -- Finding queue.key_starved: Due messages have waited behind one key for 15 minutes.
 -- Finding queue.paused: Reads are paused.
 -- Finding queue.left_by_benchmark: `vtq bench` has left a queue with messages.

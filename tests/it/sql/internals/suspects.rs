@@ -93,7 +93,11 @@ async fn postponed_suspect_keeps_its_mark_and_its_group_but_frees_an_exclusive_s
 
         let finish_next = "SELECT count(*) FROM vtq.read('q'), vtq.ack('q', ARRAY[msg_id], ARRAY[read_ct])";
         assert_eq!(s.value::<i64>(finish_next).await, overtaking_ct, "{key}");
-        assert!(s.value::<String>("SELECT vtq.explain('q', 1)::text").await.contains("must run alone"));
+        assert!(
+            s.value::<String>("SELECT vtq.explain('q', 1)::text")
+                .await
+                .contains("must run in an extra process")
+        );
         s.run("SELECT vtq.run_now('q', 1)").await;
         assert_eq!(read(&s).await, json!([[1, 1, true]]), "{key}");
     }

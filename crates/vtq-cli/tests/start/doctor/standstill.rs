@@ -141,7 +141,7 @@ async fn queue_is_unhealthy_while_postponed_suspects_wait() {
 
     let finding = site.finding("queue.suspects_waiting").await;
 
-    assert!(finding.text.contains("at least 1 job waiting to run alone"), "{finding:?}");
+    assert!(finding.text.contains("at least 1 job waiting for an extra process"), "{finding:?}");
     site.wait(&site.url, "message.interrupted", false).await;
     site.sql("SELECT vtq.run_now('q', 1)").await;
     let _worker = site.shell("vtq start --queues q --exec true");
