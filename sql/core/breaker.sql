@@ -124,15 +124,16 @@ BEGIN
 END;
 $$;
 
--- vtq._overdue: finds the ready messages that an open breaker must not delay any longer.
+-- vtq._overdue_v2: finds the ready messages that an open breaker must not delay any longer.
 --   queue    queue name
 --   age      how long a message must have been due
 --   qty      the most messages to count
+--   skipped_isolations, has_extra_processes   as in per_queue/claim.sql
 --   returns  overdue_ct, and read positions with which vtq.read(qty => overdue_ct) returns only such messages.
 --            They are all of one priority level, the first that has any. No row if there are none
 --   index    _<queue>_line
 --   raises   VT001
-CREATE OR REPLACE FUNCTION vtq._overdue(queue text, age interval, qty integer)
+CREATE OR REPLACE FUNCTION vtq._overdue_v2(queue text, age interval, qty integer, skipped_isolations text[], has_extra_processes boolean)
 RETURNS TABLE (overdue_ct integer, after_ready_at timestamptz[])
 LANGUAGE plpgsql
 STABLE
@@ -165,7 +166,7 @@ BEGIN
         WHERE overdue.ct > 0
         ORDER BY l.position
         LIMIT 1
-    $sql$, queue, vtq._has_isolation_sql(queue, vtq._skipped_isolations()))
+    $sql$, queue, vtq._has_isolation_sql_v2(queue, skipped_isolations, has_extra_processes))
     USING setting.priorities, at, setting.max_attempts::integer, at - age, qty;
 END;
 $$;

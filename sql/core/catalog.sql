@@ -56,7 +56,7 @@ DECLARE
 BEGIN
     PERFORM vtq._check_queue(queue);
     IF EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _no_queue.queue) THEN
-        RAISE EXCEPTION 'queue "%" is missing per-queue functions, such as %', queue, vtq._per_queue_function(queue, 'read')
+        RAISE EXCEPTION 'queue "%" is missing per-queue functions, such as %', queue, vtq._per_queue_function(queue, 'claim')
             USING ERRCODE = 'VT004', SCHEMA = 'vtq', TABLE = queue,
                 HINT = format('Recreate them: SELECT vtq.create_queue(%L);', queue);
     END IF;

@@ -1,8 +1,8 @@
 -- Building the per-queue functions from the files of sql/per_queue/.
 --
--- The frequently called functions and their helpers exist once for each queue: vtq."_orders.read" and so on. Their statements
+-- The frequently called functions and their helpers exist once for each queue: vtq."_orders.claim" and so on. Their statements
 -- name the queue's table, so a session plans them once. Dynamic SQL is planned at each call, which costs several times as
--- much as running it. psql shows the code of a queue: \sf vtq."_orders.read"
+-- much as running it. psql shows the code of a queue: \sf vtq."_orders.claim"
 --
 -- Each file defines its function for a queue called QUEUE. `vtq migrate` stores the files in vtq._per_queue_sql.
 -- Most of them force generic plans with index scans. A table may be empty when a session plans and full a second later, so

@@ -1,9 +1,7 @@
 -- Charging a crash of a handler process to the right message.
 --
--- A worker that survives the crash may not know which of the running messages has caused it. It releases them, which uses
--- no attempt. Most crashes have another cause, so a message becomes a suspect only at its second one. Suspects run one at
--- a time in extra processes. A message that ends an extra process as its first job is the culprit. Only that delivery
--- counts as an attempt.
+-- A worker that survives the crash may not know which of the running messages has caused it. docs/internals/worker.md lists
+-- the steps in which it finds the culprit, and what each of them writes.
 
 -- vtq._release_after_crash: counts a crash for each message and releases it. A second crash makes it a suspect.
 --   was_alone   whether the message ran in an extra process. An earlier job may be at fault, so it needs a fresh one

@@ -215,7 +215,7 @@ impl Link {
         }
         let says = |word: &str| bytes.windows(word.len()).any(|part| part == word.as_bytes());
         let signs = [
-            (".read\"(", Role::Fetch),
+            (".claim\"(", Role::Fetch),
             (".extend\"(", Role::Settle),
             (".ack\"(", Role::Settle),
             ("LISTEN ", Role::Listen),

@@ -77,7 +77,7 @@ export async function measureFleet(server, workload, { program, env: ownEnv }, s
     const cpu = (100 * (serverSeconds(server.processID) - before)) / seconds;
     if (children.some(({ child }) => child.exitCode !== null)) throw new Error(`a process of ${program} has exited`);
 
-    const reads = await server.query(`SELECT sum(calls) FROM pg_stat_statements WHERE query ~ '[.](read|quick_claim)"|_check_qu'`);
+    const reads = await server.query(`SELECT sum(calls) FROM pg_stat_statements WHERE query ~ '[.]claim(_quickly)?"|_check_qu'`);
     const backends = await server.query("SELECT pid FROM pg_stat_activity WHERE datname = $1 AND backend_type = 'client backend'", [database]);
     const kibibytes = backends.rows.map(({ pid }) => Number(/Pss_Anon:\s*(\d+)/.exec(readProcess(pid, 'smaps_rollup'))?.[1] ?? 0));
     return {

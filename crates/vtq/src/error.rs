@@ -169,11 +169,6 @@ impl Error {
         self.code() == Some("42P01")
     }
 
-    /// Returns whether a function's result lacks a column that this version selects.
-    pub(crate) fn is_missing_column(&self) -> bool {
-        self.code() == Some("42703")
-    }
-
     /// Returns whether the statement timed out waiting for a lock.
     pub(crate) fn is_lock_timeout(&self) -> bool {
         self.code() == Some("55P03")

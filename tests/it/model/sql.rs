@@ -141,7 +141,7 @@ fn read(queue: &str, arguments: &str, after: &str, holder: Option<impl std::fmt:
     format!(
         "(
             SELECT r.*, priority IS DISTINCT FROM lag(priority) OVER (ORDER BY ordinality) AS is_first
-            FROM vtq.\"_{queue}.quick_claim\"({arguments}{after}, {holder}) WITH ORDINALITY AS r
+            FROM vtq.\"_{queue}.claim_quickly\"({arguments}{after}, {holder}, NULL, NULL, NULL, NULL, NULL) WITH ORDINALITY AS r
         ) AS claimed
         ORDER BY count(*) FILTER (WHERE is_first) OVER (ORDER BY ordinality), ready_at, msg_id"
     )

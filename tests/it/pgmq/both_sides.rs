@@ -84,7 +84,7 @@ async fn keys_are_freed_when_a_client_removes_their_message() {
     assert_eq!(s.value::<i64>("SELECT vtq.send('q', '4', unique_key => 'u')").await, 3);
 }
 
-/// `sql/per_queue/read.sql` and `sql/pgmq/per_queue/lease.sql` each assign the columns of a lease.
+/// `sql/per_queue/claim.sql` and `sql/pgmq/per_queue/lease.sql` each assign the columns of a lease.
 #[tokio::test]
 async fn a_conditional_read_writes_the_same_row_as_a_plain_read() {
     let mut rows = Vec::new();

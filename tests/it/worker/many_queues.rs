@@ -43,7 +43,7 @@ async fn queues_without_due_messages_are_never_read() {
     run(
         &fixture,
         r#"SELECT vtq.send('t2', '1', delay => '1 day'), vtq.send('t3', '1', delay => '1 day', group_key => 'g');
-        DROP FUNCTION vtq."_t1.read", vtq."_t2.read", vtq."_t3.read", vtq."_t4.read""#,
+        DROP FUNCTION vtq."_t1.claim", vtq."_t2.claim", vtq."_t3.claim", vtq."_t4.claim""#,
     )
     .await;
 

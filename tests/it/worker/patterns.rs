@@ -170,7 +170,7 @@ async fn many_idle_queues_are_not_read_and_still_wake_the_worker() {
     // Any read of `tenant_1` fails, and the worker would report that.
     run(
         &fixture,
-        r#"SELECT vtq.create_queue('tenant_' || n) FROM generate_series(1, 11) AS n; DROP FUNCTION vtq."_tenant_1.read""#,
+        r#"SELECT vtq.create_queue('tenant_' || n) FROM generate_series(1, 11) AS n; DROP FUNCTION vtq."_tenant_1.claim""#,
     )
     .await;
     let has_added =

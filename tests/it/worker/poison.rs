@@ -145,6 +145,33 @@ async fn crash_does_not_dead_letter_last_attempts_that_never_started() {
     assert_eq!(fixture.dead().await, 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn kill_dead_letters_at_most_one_job_that_had_no_slot() {
+    for (max_attempts, max_unstarted) in [(1, 5), (5, 1)] {
+        let fixture = Fixture::new(QueueOptions::new().visibility_timeout(LONG_LEASE)).await;
+        let prepare = format!(
+            "SELECT vtq.create_queue('slow', '{{\"max_attempts\": {max_attempts}, \"max_unstarted\": {max_unstarted}}}');
+            SELECT vtq.send_batch('slow', array_fill('0'::jsonb, '{{200}}'))"
+        );
+        fixture.client.batch_execute(&prepare).await.unwrap();
+        // The fast messages of the first queue make the worker prefetch.
+        fixture.send_all(1..=1000).await;
+        let handler = handler_fn(|message: Message, _| async move {
+            if message.decode::<i32>().unwrap() == 0 {
+                std::future::pending::<()>().await;
+            }
+        });
+        let worker = fixture
+            .start_custom(|builder| builder.capsule(Capsule::new(["q", "slow"], handler).concurrency(4)));
+        until("four slow jobs to start", async || started(&worker) == 1004).await;
+
+        worker.kill();
+
+        let read_ct = fixture.number("SELECT count(*) FROM vtq.slow WHERE read_ct > 0").await;
+        assert!((4..=5).contains(&read_ct), "{read_ct} were leased");
+    }
+}
+
 #[tokio::test]
 async fn dead_letter_says_never_started_only_if_a_start_would_have_been_recorded() {
     let fixture = Fixture::new(QueueOptions::new()).await;

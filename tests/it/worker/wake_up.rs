@@ -206,7 +206,7 @@ async fn paused_queue_delivers_nothing_until_it_is_resumed() {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg(feature = "all-tests")]
 async fn queue_without_quick_claim_or_front_is_processed_normally() {
-    for damage in [r#"DROP FUNCTION vtq."_q.quick_claim""#, "DROP SEQUENCE vtq._q_front"] {
+    for damage in [r#"DROP FUNCTION vtq."_q.claim_quickly""#, "DROP SEQUENCE vtq._q_front"] {
         let fixture = Fixture::new(QueueOptions::new()).await;
         fixture.client.batch_execute(damage).await.unwrap();
         fixture.send_all(0..500).await;

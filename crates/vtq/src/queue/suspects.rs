@@ -26,7 +26,7 @@ const NAMES: [(Isolation, &str); 4] = [
 ];
 
 impl SuspectTerms {
-    /// Returns the argument `skipped` of `vtq._limit_suspects`.
+    /// Returns the argument `skipped_isolations` of a claim.
     pub(crate) fn skipped(self) -> Vec<&'static str> {
         NAMES.iter().filter(|(isolation, _)| *isolation > self.max_isolation).map(|(_, name)| *name).collect()
     }

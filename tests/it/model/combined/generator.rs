@@ -598,7 +598,7 @@ impl Generator {
 
     fn reader(&mut self) -> Reader {
         if self.uses(Feature::Workers, 0.7) {
-            self.pick(&[Reader::Worker, Reader::QuickClaim, Reader::QuickClaim])
+            self.pick(&[Reader::Worker, Reader::QuickClaim, Reader::Prefetcher])
         } else if self.uses(Feature::Pgmq, 0.3) {
             self.pick(&[Reader::PgmqRead, Reader::PgmqPop])
         } else {

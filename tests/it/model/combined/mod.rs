@@ -64,7 +64,7 @@ async fn histories_that_publish_and_resend_follow_the_rules() {
 
 #[tokio::test]
 async fn random_histories_follow_the_rules() {
-    search_seeds(0, SEEDS, coverage::STEPS).await;
+    search_seeds(0, SEEDS, &format!("{} ended_prefetch", coverage::STEPS)).await;
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::UniqueKeys, Feature::Replace, Feature::Groups, Feature::Batches],
         kinds: &[Kind::Fail],
         inspects: false,
-        seed: 6925,
+        seed: 26867,
     },
     Mutation {
         rule: "removing a dead letter does not reorder a group that is running",
@@ -86,7 +86,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::UniqueKeys, Feature::Deadlines],
         kinds: &[Kind::PassHour],
         inspects: false,
-        seed: 42880,
+        seed: 44201,
     },
     Mutation {
         rule: "an undo restores the position of an admitted message",
@@ -128,6 +128,22 @@ const MUTATIONS: &[Mutation] = &[
         kinds: &[Kind::CancelAll, Kind::Undo],
         inspects: false,
         seed: 9982,
+    },
+    Mutation {
+        rule: "a prefetch ends with a last attempt",
+        replacements: &[("array_position(attempts_left, 1,", "array_position(attempts_left, 0,")],
+        features: &[Feature::Workers],
+        kinds: &[],
+        inspects: false,
+        seed: 58534,
+    },
+    Mutation {
+        rule: "a prefetch ends with a message that has two attempts left",
+        replacements: &[("array_position(attempts_left, 2,", "array_position(attempts_left, 0,")],
+        features: &[Feature::Workers],
+        kinds: &[],
+        inspects: false,
+        seed: 45859,
     },
     Mutation {
         rule: "a read passes on the leases that count toward max_in_flight",

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::batches::definition;
 use super::generator::Setup;
 use super::step::{
-    BatchCall, Call, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Request, Restart,
-    Selection, Send, UNIQUE_FOR, VISIBILITY_TIMEOUT, operation_id,
+    BatchCall, Call, FREE_SLOTS, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Request,
+    Restart, Selection, Send, UNIQUE_FOR, VISIBILITY_TIMEOUT, operation_id,
 };
 use super::world::{Entry, HOUR, Id, Lane, Message, Options, Queue, Time, World};
 
@@ -448,6 +448,10 @@ fn read_sql(q: &str, reader: Reader, qty: usize) -> String {
         Reader::Worker => format!("vtq.read('{q}', {timeout}, {qty}, holder => 1)"),
         Reader::QuickClaim => {
             format!(r#"vtq."_{q}.quick_claim"({timeout}, {qty}, '{{NULL}}', '{{NULL}}', 1)"#)
+        }
+        Reader::Prefetcher => {
+            let terms = format!("{FREE_SLOTS}, {FREE_SLOTS}, NULL, NULL, NULL");
+            format!(r#"vtq."_{q}.claim_quickly"({timeout}, {qty}, '{{NULL}}', '{{NULL}}', 1, {terms})"#)
         }
         Reader::PgmqRead => format!("pgmq.read('{q}', {}, {qty})", VISIBILITY_TIMEOUT * 3600),
         Reader::PgmqPop => format!("pgmq.pop('{q}', {qty})"),

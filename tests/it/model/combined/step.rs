@@ -237,12 +237,18 @@ pub(super) struct Item {
     pub(super) lane: Option<Lane>,
 }
 
+/// The place in a prefetcher's read from which a message with one or two attempts left ends it.
+pub(super) const FREE_SLOTS: usize = 2;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reader {
     Client,
     /// The attempt starts only when the worker extends the lease.
     Worker,
+    /// The quick claim as release 0.6.0 calls it.
     QuickClaim,
+    /// A quick claim for a worker with [`FREE_SLOTS`].
+    Prefetcher,
     PgmqRead,
     PgmqPop,
 }

@@ -15,7 +15,9 @@ async fn mixture(holder: &str) -> Session {
     s.run("SELECT vtq.send('q', '4', group_key => 'g'); SELECT vtq.send('q', '5', group_key => 'g')").await;
     s.run("SELECT vtq.send('q', '6', unique_key => 'u', unique_for => '1 h'); SELECT vtq.send('q', '7')")
         .await;
-    let read = format!("SELECT msg_id FROM vtq.\"_q.quick_claim\"(NULL, 10, '{{}}', '{{}}', {holder})");
+    let read = format!(
+        "SELECT msg_id FROM vtq.\"_q.claim_quickly\"(NULL, 10, '{{}}', '{{}}', {holder}, NULL, NULL, NULL, NULL, NULL)"
+    );
     let mut read = s.values::<i64>(&read).await;
     read.sort_unstable();
     assert_eq!(read, [1, 2, 3, 4, 6, 7]);

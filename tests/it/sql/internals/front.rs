@@ -15,7 +15,7 @@ fn read_all(worker: i32, qty: i32) -> String {
 
 fn claim(worker: i32, qty: i32, position: &str) -> String {
     format!(
-        "SELECT msg_id FROM vtq.\"_q.quick_claim\"('30 s', {qty}, {position}, {worker}) ORDER BY ready_at"
+        "SELECT msg_id FROM vtq.\"_q.claim_quickly\"('30 s', {qty}, {position}, {worker}, NULL, NULL, NULL, NULL, NULL) ORDER BY ready_at"
     )
 }
 

@@ -16,6 +16,8 @@ mod cancel_by_payload;
 #[cfg(feature = "all-tests")]
 mod causes_of_real_errors;
 #[cfg(feature = "all-tests")]
+mod crashes;
+#[cfg(feature = "all-tests")]
 mod dead_letter;
 #[cfg(feature = "all-tests")]
 mod dead_letter_counts;
@@ -48,6 +50,7 @@ mod partial_indexes;
 mod plans;
 #[cfg(feature = "all-tests")]
 mod predicates;
+mod prefetch;
 #[cfg(feature = "all-tests")]
 mod presence;
 #[cfg(feature = "all-tests")]

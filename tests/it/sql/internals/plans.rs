@@ -11,7 +11,7 @@ const HOT_CALLS: [&str; 22] = [
     "vtq.send_batch('q', '{1,2,3,4,5,6,7,8,9}')",
     "vtq.read('q', qty => 3)",
     "vtq.read('q', '1 min', 7, ARRAY['-infinity']::timestamptz[], '{0}')",
-    "vtq.\"_q.quick_claim\"('1 min', 2, '{-infinity}', '{0}', 1)",
+    "vtq.\"_q.claim_quickly\"('1 min', 2, '{-infinity}', '{0}', 1, NULL, NULL, NULL, NULL, NULL)",
     "vtq.extend('q', (SELECT array_agg(msg_id) FROM held), (SELECT array_agg(read_ct) FROM held))",
     "vtq.ack('q', (SELECT array_agg(msg_id) FROM held WHERE place > 5), '{1,1}')",
     "vtq.fail('q', (SELECT msg_id FROM held WHERE place = 1), 1, '\"x\"', '0')",
@@ -178,7 +178,8 @@ async fn plans_for_a_queue_analyzed_when_empty_are_good_for_a_full_one() {
     let verbs = [
         "vtq.read('q', qty => 100)".to_owned(),
         "vtq.read('q', '1 min', 100, ARRAY['-infinity']::timestamptz[], '{0}')".to_owned(),
-        "vtq.\"_q.quick_claim\"('1 min', 100, '{-infinity}', '{0}', 1)".to_owned(),
+        "vtq.\"_q.claim_quickly\"('1 min', 100, '{-infinity}', '{0}', 1, NULL, NULL, NULL, NULL, NULL)"
+            .to_owned(),
         format!("vtq.extend('q', {})", leases(100)),
         format!("vtq.ack('q', {})", leases(100)),
         format!("vtq.release('q', {})", leases(100)),
@@ -292,7 +293,8 @@ async fn claims_and_lease_extensions_are_hot_updates() {
 #[tokio::test]
 async fn a_claim_touches_no_index() {
     let read = |holder: &str| format!("vtq.read('q', '1 h', 100, holder => {holder})");
-    let quick = || r#"vtq."_q.quick_claim"('1 h', 100, '{}', '{}', 1)"#.to_owned();
+    let quick =
+        || r#"vtq."_q.claim_quickly"('1 h', 100, '{}', '{}', 1, NULL, NULL, NULL, NULL, NULL)"#.to_owned();
     let reads = [(0, read("NULL")), (0, read("1")), (200, read("NULL"))];
     for (length, read) in reads.into_iter().chain([0, 50, 200, 1000].map(|length| (length, quick()))) {
         let s = Session::with_queue("{}").await;

@@ -13,8 +13,8 @@ async fn after_losses(options: &str, message_ct: i32, loss_ct: usize) -> Session
 }
 
 async fn read(s: &Session, skipped: &str) -> Vec<i64> {
-    let holder = format!("vtq._limit_suspects(7, '{skipped}', true)");
-    s.values(&format!("SELECT msg_id FROM vtq.read('q', '1 hour', 10, holder => {holder})")).await
+    let terms = format!("NULL, NULL, NULL, '{skipped}', true");
+    s.values(&format!(r#"SELECT msg_id FROM vtq."_q.claim"('1 hour', 10, NULL, NULL, 7, {terms})"#)).await
 }
 
 async fn isolation(s: &Session, is_next: bool) -> String {
@@ -110,10 +110,28 @@ async fn other_readers_get_all_suspects() {
 #[tokio::test]
 async fn open_breaker_lets_no_message_through_in_place_of_a_waiting_suspect() {
     let s = after_losses("{}", 3, 2).await;
-    let overdue = |skipped| {
-        format!("SELECT overdue_ct FROM vtq._overdue('q', '0', vtq._limit_suspects(9, '{skipped}', true))")
-    };
+    let overdue = |skipped| format!("SELECT overdue_ct FROM vtq._overdue_v2('q', '0', 9, '{skipped}', true)");
 
     assert_eq!(s.values::<i32>(&overdue("{}")).await, [3]);
     assert!(s.values::<i32>(&overdue(BOTH)).await.is_empty());
+}
+
+#[tokio::test]
+async fn workers_of_release_0_6_0_pass_their_terms_in_settings() {
+    let terms = |skipped| format!("vtq._limit_suspects(7, '{skipped}', true)");
+    for function in ["read", "quick_claim"] {
+        let s = after_losses("{}", 3, 2).await;
+        let read = |skipped| {
+            format!(
+                r#"SELECT msg_id FROM vtq."_q.{function}"('1 hour', 10, '{{}}', '{{}}', {})"#,
+                terms(skipped)
+            )
+        };
+        let overdue = |skipped| format!("SELECT overdue_ct FROM vtq._overdue('q', '0', {})", terms(skipped));
+
+        assert!(s.values::<i64>(&read(BOTH)).await.is_empty(), "{function}");
+        assert_eq!(s.values::<i64>(&read("{}")).await, [1], "{function}");
+        assert!(s.values::<i32>(&overdue(BOTH)).await.is_empty());
+        assert_eq!(s.values::<i32>(&overdue("{}")).await, [2]);
+    }
 }

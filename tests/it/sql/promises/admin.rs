@@ -391,7 +391,7 @@ async fn missing_per_queue_functions_are_reported_and_repaired() {
     s.run("DROP FUNCTION vtq.\"_q.ack\"").await;
 
     let refusal = s.refusal("SELECT vtq.ack('q', '{1}', '{1}')").await;
-    assert_eq!(refusal, "VT004 queue \"q\" is missing per-queue functions, such as vtq.\"_q.read\"");
+    assert_eq!(refusal, "VT004 queue \"q\" is missing per-queue functions, such as vtq.\"_q.claim\"");
 
     assert!(!s.value::<bool>("SELECT vtq.create_queue('q')").await);
     assert_eq!(s.values::<i64>("SELECT vtq.ack('q', '{1}', '{1}')").await, Vec::<i64>::new());

@@ -185,8 +185,7 @@ async fn concurrent_create_and_drop_leave_a_complete_queue_or_none() {
 }
 
 /// What a worker asks when it goes on from where it was. A quick claim locks no row that nobody has touched.
-const CLAIM: &str =
-    "SELECT msg_id FROM vtq.\"_q.quick_claim\"('1 min', 3, '{-infinity}', '{0}', 1) ORDER BY 1";
+const CLAIM: &str = "SELECT msg_id FROM vtq.\"_q.claim_quickly\"('1 min', 3, '{-infinity}', '{0}', 1, NULL, NULL, NULL, NULL, NULL) ORDER BY 1";
 
 #[tokio::test]
 #[cfg(feature = "all-tests")]

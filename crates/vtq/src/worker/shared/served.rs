@@ -54,6 +54,7 @@ pub(crate) struct QueueSetting {
     pub(crate) older_workers: u32,
     pub(crate) max_in_flight: Option<usize>,
     pub(crate) has_rate_limit: bool,
+    pub(crate) max_unstarted: Option<i32>,
     pub(crate) pause: Option<Pause>,
     /// The queue option `circuit_breaker`.
     pub(crate) has_breaker: bool,

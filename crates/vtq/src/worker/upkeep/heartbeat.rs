@@ -120,6 +120,7 @@ pub(crate) async fn send<C: Caller>(
             older_workers: call::column::<i32>(row, "older_ct", what)?.unsigned_abs(),
             max_in_flight,
             has_rate_limit: call::column(row, "has_rate_limit", what)?,
+            max_unstarted: call::column(row, "max_unstarted", what)?,
             pause,
             has_breaker,
             is_breaker_open,

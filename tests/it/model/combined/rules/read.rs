@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::super::step::{Reader, VISIBILITY_TIMEOUT};
-use super::super::world::{Id, Lane, Lease, Message, Stage, State, World};
+use super::super::step::{FREE_SLOTS, Reader, VISIBILITY_TIMEOUT};
+use super::super::world::{Id, Lane, Lease, Message, Observed, Stage, State, World};
 use super::{Check, Verdict};
 
 const LANES_PER_ADMISSION: usize = 40;
@@ -15,12 +15,15 @@ impl Check<'_> {
         ensure!(ids.len() <= qty, "the read delivered too many messages");
         self.accept_cancelled_orphans(&ids);
         self.accept_sweeps(&ids)?;
-        for (id, row) in ids.iter().zip(self.rows) {
+        for (index, (id, row)) in ids.iter().zip(self.rows).enumerate() {
             let Some(message) = self.after.get_queued(*id).cloned() else {
                 return Err(format!("{id} was delivered, but is not queued"));
             };
             ensure!(row["message"]["n"] == message.payload.n, "{id} was delivered with the wrong payload");
             self.check_deliverable(&message)?;
+            if reader == Reader::Prefetcher {
+                self.check_prefetch(&message, index)?;
+            }
             if reader == Reader::PgmqPop {
                 self.complete(&message);
                 continue;
@@ -36,6 +39,22 @@ impl Check<'_> {
         }
         // The read may also sweep after it has claimed an orphan.
         self.accept_cancelled_orphans(&[]);
+        Ok(())
+    }
+
+    /// A read ends with the first message that may have to wait for a slot, and that a crash would dead-letter or isolate.
+    fn check_prefetch(&mut self, message: &Message, index: usize) -> Verdict {
+        let (id, row) = (message.id, &self.rows[index]);
+        let Observed { attempts, unstarted_ct, .. } = message.observed;
+        let attempts_left = self.after.options(self.queue).max_attempts - attempts - unstarted_ct;
+        let is_at_risk = attempts_left <= 2 || message.lease.is_some() || row["is_suspect"] == true;
+        let must_end = is_at_risk && index + 1 >= FREE_SLOTS;
+        ensure!(
+            !must_end || index + 1 == self.rows.len(),
+            "the read continued after {id}, which must not wait"
+        );
+        ensure!(row["ends_claim"] == must_end, "the read has the wrong ends_claim for {id}");
+        self.situations.extend(must_end.then_some("ended_prefetch"));
         Ok(())
     }
 
@@ -75,11 +94,12 @@ impl Check<'_> {
     /// Checks that a read that returned fewer messages than requested has left none that it could deliver.
     pub(super) fn check_nothing_withheld(&self, reader: Reader, qty: usize) -> Verdict {
         // A read may resume a parent after it has claimed its messages.
-        if !self.is_alone || self.rows.len() == qty || !self.changes.ended_children.is_empty() {
+        let is_full = self.rows.len() == qty || self.rows.iter().any(|row| row["ends_claim"] == true);
+        if !self.is_alone || is_full || !self.changes.ended_children.is_empty() {
             return Ok(());
         }
         let world = &self.after;
-        let repairs = !matches!(reader, Reader::QuickClaim | Reader::PgmqPop);
+        let repairs = !matches!(reader, Reader::QuickClaim | Reader::Prefetcher | Reader::PgmqPop);
         // A removal lets the next message of a lane run, but only in the next read.
         let has_removed = self.changes.queued.values().any(Option::is_none);
         let skips_lanes = self.visibility.has_snapshot

@@ -1,20 +1,21 @@
--- vtq."_QUEUE.quick_claim": a cheaper read for workers, which continues from their read positions.
---   arguments, returns   as in read.sql, but the messages of a priority are returned in any order
+-- vtq."_QUEUE.claim_quickly": the quick claim, a cheaper read for workers, which continues from their read positions.
+--   arguments, returns   as in claim.sql, but the messages of a priority are returned in any order
 -- The quick claim leases only messages that were never delivered, and only if no pause, limit or admission applies.
 -- Otherwise it calls the read, which has the rules and raises the errors. It is cheaper in three ways:
 -- * Its statements are short. The server prepares their expressions again for each call.
 -- * It skips the messages that other workers were given: see vtq._create_front. A read position without a msg_id opts out.
 -- * It first picks rows without locking them, because row locks are a thirteenth of a message's WAL. An advisory lock
 --   allows only one worker at a time to do that. If another session locks a row between the check and the update, the
---   update waits. So the caller sets a short lock_timeout (vtq._as_worker), and falls back to the read when it expires.
+--   update waits. So the lock_timeout is short, and the caller falls back to the read when it expires.
 -- Messages may lie before a read position, so a worker also reads from further back: crates/vtq/src/worker/fetch/position.rs.
-CREATE FUNCTION vtq."_QUEUE.quick_claim"(
-    visibility_timeout interval, qty integer, after_ready_at timestamptz[], after_msg_id bigint[], holder integer
+CREATE FUNCTION vtq."_QUEUE.claim_quickly"(
+    visibility_timeout interval, qty integer, after_ready_at timestamptz[], after_msg_id bigint[], holder integer,
+    free_slots integer, near_qty integer, max_unstarted integer, skipped_isolations text[], has_extra_processes boolean
 )
 RETURNS TABLE (
     msg_id bigint, read_ct integer, attempt integer, ready_at timestamptz, enqueued_at timestamptz, last_read_at timestamptz,
     vt timestamptz, headers jsonb, message jsonb, priority smallint, timeout interval, is_suspect boolean, has_lane boolean,
-    max_attempts integer
+    max_attempts integer, ends_claim boolean
 )
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -22,6 +23,7 @@ SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET jit = off
+SET lock_timeout = '50ms'
 AS $body$
 #variable_conflict use_column
 DECLARE
@@ -74,25 +76,18 @@ BEGIN
             started := clock_timestamp();
         END IF;
     END IF;
-    IF cardinality(setting.priorities) > 1 THEN
+    IF is_plain AND cardinality(setting.priorities) > 1 AND setting.aging IS NOT NULL THEN
         -- Aged messages change the order of the priorities.
-        is_plain := is_plain AND NOT EXISTS (
-            SELECT FROM unnest(setting.priorities) WITH ORDINALITY AS l (priority, n)
-            CROSS JOIN LATERAL (
-                SELECT FROM vtq."QUEUE" AS m
-                WHERE vtq._is_next_in_line(m, l.priority, started - setting.aging, after_ready_at[l.n], after_msg_id[l.n], started)
-                ORDER BY m.ready_at, m.msg_id
-                LIMIT 1
-            ) AS first
-        );
+        is_plain := vtq."_QUEUE.aged"(setting.priorities, setting.aging, after_ready_at, after_msg_id, started) = '{}';
     END IF;
 
     is_locking := NOT setting.is_alone;
     WHILE is_plain AND wanted > 0 AND i <= cardinality(setting.priorities) LOOP
         IF is_locking THEN
-            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at INTO picked
+            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at, array_agg(p.attempts_left) AS attempts_left INTO picked
             FROM (
-                SELECT m.ctid, m.ready_at FROM vtq."QUEUE" AS m
+                SELECT m.ctid, m.ready_at, vtq._attempts_left(m, setting.max_attempts, max_unstarted) AS attempts_left
+                FROM vtq."QUEUE" AS m
                 WHERE vtq._is_next_in_line(m, setting.priorities[i], started, after_ready_at[i], after_msg_id[i], started)
                     AND vtq._is_deliverable(m, 'QUEUE', setting.max_attempts, started)
                 ORDER BY m.ready_at, m.msg_id
@@ -100,9 +95,10 @@ BEGIN
                 FOR UPDATE SKIP LOCKED
             ) AS p;
         ELSE
-            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at INTO picked
+            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at, array_agg(p.attempts_left) AS attempts_left INTO picked
             FROM (
-                SELECT m.ctid, m.ready_at FROM vtq."QUEUE" AS m
+                SELECT m.ctid, m.ready_at, vtq._attempts_left(m, setting.max_attempts, max_unstarted) AS attempts_left
+                FROM vtq."QUEUE" AS m
                 WHERE vtq._is_next_in_line(m, setting.priorities[i], started, after_ready_at[i], after_msg_id[i], started)
                     AND vtq._is_deliverable(m, 'QUEUE', setting.max_attempts, started)
                 ORDER BY m.ready_at, m.msg_id
@@ -113,6 +109,10 @@ BEGIN
             i := i + 1;
             CONTINUE;
         END IF;
+        -- The update below may skip messages and lease them later, so any of them could get the last place. If one could end
+        -- the prefetch from there, the read takes over. Otherwise the skipped ones would stay behind the read position.
+        is_plain := vtq._end_of_prefetch(picked.attempts_left, qty, free_slots, near_qty) IS NULL;
+        EXIT WHEN NOT is_plain;
         -- The front moves in steps, so that a small read need not write it. Two workers may move it back a little, which
         -- does no harm.
         IF picked.last_at >= setting.front + interval '10 ms' THEN
@@ -131,7 +131,7 @@ BEGIN
             coalesce(m.message, 'null'), m.priority,
             CASE WHEN m.policy IS NULL THEN setting.timeout ELSE vtq._effective_timeout(m.policy, setting.timeout) END,
             m.is_suspect, m.lane IS NOT NULL OR vtq._holds_key(m),
-            coalesce(m.max_attempts, setting.max_attempts)::integer;
+            coalesce(m.max_attempts, setting.max_attempts)::integer, false;
         GET DIAGNOSTICS got = ROW_COUNT;
         wanted := wanted - got;
 
@@ -146,7 +146,10 @@ BEGIN
     END LOOP;
 
     IF NOT is_plain THEN
-        RETURN QUERY SELECT * FROM vtq."_QUEUE.read"(visibility_timeout, wanted, after_ready_at, after_msg_id, reader);
+        RETURN QUERY SELECT * FROM vtq."_QUEUE.claim"(
+            visibility_timeout, wanted, after_ready_at, after_msg_id, reader,
+            free_slots - (qty - wanted), near_qty - (qty - wanted), max_unstarted, skipped_isolations, has_extra_processes
+        );
     END IF;
 END;
 $body$;
