@@ -161,6 +161,8 @@ async fn create_logs_the_stored_option_that_it_replaces() {
     let [line] = &log.lines("WARN")[..] else { panic!("{}", log.text()) };
     let change = "Nightly` has changed the queue nightly: timeout from ";
     assert!(line.contains(change) && line.contains("declaration_changed"), "{line}");
+    // Doctor would advise removing a recorded option, because no worker reports it.
+    assert_eq!(fixture.number("SELECT count(*) FROM vtq._declaration").await, 0);
 }
 
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -56,6 +56,18 @@ impl Vtq {
         Query::new(self, WHAT, statement, params).on(self.first().await?).await
     }
 
+    /// Returns the changes that writing the manifest has made, and records nothing.
+    ///
+    /// Doctor expects a running worker to report each recorded declaration, and Rust workers report none.
+    pub(crate) async fn declared_changes(&self, declarations: &Declarations) -> Result<Vec<DeclaredChange>> {
+        let Declarations { declared, previous: Some(previous) } = declarations else { return Ok(Vec::new()) };
+        // The function writes nothing in a read-only transaction.
+        let statement = "SELECT says, is_added, is_queue_new \
+            FROM vtq._record_declarations($1, CASE set_config('transaction_read_only', 'on', true) WHEN 'on' THEN $2 END)";
+        let params: Params<'_> = &[declared, previous];
+        Query::new(self, WHAT, statement, params).on(self.first().await?).await
+    }
+
     /// Records that the manifest was written, and returns its changes.
     #[doc(hidden)]
     pub async fn record_declarations(&self, declarations: &Declarations) -> Result<Vec<DeclaredChange>> {

@@ -48,7 +48,7 @@ impl Vtq {
     }
 
     async fn report_changes(&self, job: &str, stored: Result<Declarations>) -> Result<()> {
-        for change in self.record_declarations(&stored?).await?.iter().filter(|change| !change.is_added) {
+        for change in self.declared_changes(&stored?).await?.iter().filter(|change| !change.is_added) {
             log_event!(module_path!(), DECLARATION_CHANGED; "`create` of `{job}` has {}", change.says);
         }
         Ok(())
