@@ -321,6 +321,10 @@ impl fmt::Display for Report {
             }
             (Disposition::Retry(None), Some(class), _) => write!(f, "class {class}"),
             (Disposition::Retry(None), None, Some(code)) => write!(f, "code {code}"),
+            // The report is the root cause of a step's plain error, which programs may compare or store.
+            (Disposition::Retry(None), None, None) if self.is_from_step => {
+                f.write_str(self.error.message.as_deref().unwrap_or_default())
+            }
             (Disposition::Retry(None), None, None) => f.write_str("to be retried"),
         }
     }

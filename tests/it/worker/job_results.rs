@@ -1,12 +1,14 @@
 //! Jobs that declare their result. The documentation of `JobWithResult` shows that a mismatch does not compile.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 use vtq::schedule::Schedule;
 use vtq::{Context, ErrorKind, Failure, JobKeys, JobWithResult, QueueOptions, SendOptions};
 
-use super::{Fixture, Running};
+use super::{Fixture, Running, until};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -106,4 +108,38 @@ async fn scheduled_job_has_its_options_and_keeps_no_result() {
 
     let stored = "SELECT concat_ws(' ', headers ->> 'vtq_kind', max_attempts, exclusive_key, headers -> 'vtq_result') FROM vtq.q";
     assert_eq!(f.text(stored).await, r#"count 2 "Attempts""#);
+}
+
+#[derive(Serialize, Deserialize)]
+struct Price {}
+
+impl JobWithResult for Price {
+    const QUEUE: &'static str = "q";
+    const KIND: Option<&'static str> = Some("price");
+    type State = Semaphore;
+    type Output = u32;
+
+    fn job_keys(&self) -> JobKeys {
+        JobKeys::new().unique("price")
+    }
+
+    async fn compute(self, gate: &Semaphore, _: Context) -> Result<u32, Failure> {
+        let _permit = gate.acquire().await?;
+        Ok(1999)
+    }
+}
+
+#[tokio::test]
+async fn caller_gets_the_result_of_a_running_job_with_its_unique_key() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    let gate = Arc::new(Semaphore::new(0));
+    let worker = f.start_custom(|builder| builder.job::<Price>(gate.clone()));
+    f.number(r#"SELECT vtq.send('q', '{}', '{"vtq_kind": "price"}', unique_key => 'price')"#).await;
+    until("the read", async || f.number("SELECT sum(read_ct) FROM vtq.q").await == 1).await;
+
+    let id = f.vtq.enqueue(&Price {}).await.unwrap();
+    gate.add_permits(1);
+
+    assert_eq!((id, f.vtq.wait_for_result::<Price>(id, MINUTE).await.unwrap()), (1, 1999));
+    worker.stop().await;
 }

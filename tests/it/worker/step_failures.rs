@@ -261,3 +261,32 @@ async fn saved_deferral_is_still_a_deferral() {
     worker.stop().await;
     assert_eq!(f.number("SELECT count(*) FROM vtq.q WHERE read_ct = refunded_ct").await, 1);
 }
+
+#[tokio::test]
+async fn plain_error_of_a_step_is_its_own_root_cause() {
+    let context = vtq::testing::context();
+
+    let failed = context.checkpoint("ship", async || Err::<(), _>(Failure::new("carrier is down"))).await;
+
+    let error = anyhow::Error::from(failed.unwrap_err()).context("order 7");
+    assert_eq!(error.root_cause().to_string(), "carrier is down");
+    assert_eq!(Failure::from(error).message(), "order 7: carrier is down");
+}
+
+#[tokio::test]
+async fn step_with_a_large_buffer_fits_on_the_stack() {
+    let f = fixture().await;
+    let handler = typed(|(): (), context: Context| async move {
+        let read = async || {
+            let mut buffer = [0_u8; 128 * 1024];
+            tokio::task::yield_now().await;
+            Ok(std::hint::black_box(&mut buffer).len())
+        };
+        context.set_result(&context.checkpoint("read", read).await?);
+        Ok::<_, Failure>(())
+    });
+    let worker = f.start(handler, |builder| builder);
+
+    assert_eq!(result_of(&f, send(&f, &()).await).await, json!(128 * 1024));
+    worker.stop().await;
+}

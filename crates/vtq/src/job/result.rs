@@ -23,6 +23,7 @@ const KEEP_RESULT: Duration = Duration::from_secs(86_400);
 /// A job whose handler returns a value. Implement it instead of [`Job`], which every such type then implements too.
 ///
 /// Its callers get the value from [`Vtq::call_for_result`], [`Vtq::wait_for_result`] or [`Context::call_for_results`].
+/// A restricted role needs the grant `send-unique` to enqueue it.
 ///
 /// # Examples
 /// ```no_run
@@ -140,8 +141,10 @@ impl<J: JobWithResult> Job for J {
     async fn run(self, state: &<J as JobWithResult>::State, context: Context) -> Result<(), Failure> {
         let (record, wants_result) = (context.record.clone(), context.wants_result());
         record.output().owes_result = wants_result;
+        // A sender that finds the unique key taken can ask for the result while the job runs.
+        let may_be_wanted = wants_result || JobWithResult::job_keys(&self).0.unique.is_some();
         let output = self.compute(state, context).await?;
-        if wants_result {
+        if may_be_wanted {
             let result = Box::new(HandlerResult::of(&output));
             record.output().result = Some(result);
         }
@@ -153,6 +156,9 @@ impl<J: JobWithResult> Job for J {
 impl Vtq {
     /// Enqueues a job, and waits for its result.
     ///
+    /// For the error of a job that fails, call [`enqueue`](Self::enqueue) and
+    /// [`Queue::wait_for_result`](crate::Queue::wait_for_result) instead.
+    ///
     /// # Errors
     /// As [`enqueue`](Self::enqueue) and [`wait_for_result`](Self::wait_for_result).
     /// # Cancel safety
@@ -162,7 +168,8 @@ impl Vtq {
         self.wait_for_result::<J>(id, timeout).await
     }
 
-    /// Waits until a job of this type has ended, and returns its result. Commit the job's transaction first.
+    /// Waits until a job has ended, and returns its result. Commit the job's transaction first. The call does not check
+    /// that the ID belongs to a job of this type.
     ///
     /// For the error of a job that has failed, use [`Queue::wait_for_result`](crate::Queue::wait_for_result).
     ///

@@ -198,6 +198,8 @@ impl Context {
         &self,
         function: impl Future<Output = Result<T, Failure>>,
     ) -> impl Future<Output = Result<T, Failure>> {
+        // In a debug build, each layer around the future would otherwise have a copy of it on the stack.
+        let function = Box::pin(function);
         match self.step_try() {
             Some(_) => panic::catch_async(function)
                 .map(|caught| caught.unwrap_or_else(|panic| Err(panic.into_failure())))

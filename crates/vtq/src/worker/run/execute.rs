@@ -104,7 +104,7 @@ pub(crate) async fn execute(
     // The return value is ignored if the handler has acknowledged the message itself.
     let (name, class) = if state.is_acknowledged { ("done", None) } else { outcome.name_and_class() };
     traced.end(name, class);
-    let result = wants_result.then(|| record.output().result.take().unwrap_or_default());
+    let result = record.output().result.take().or_else(|| wants_result.then(Box::default));
     let caught = record.output().caught.take().filter(|_| matches!(outcome, Outcome::Deferred { .. }));
     let caught = caught.map(|failure| failure.with_worker(&shared.worker_id));
     let now = Instant::now();
