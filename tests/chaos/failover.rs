@@ -116,7 +116,7 @@ async fn primary_without_its_synchronous_standby_delivers_nothing() {
     send_one(&client).await;
 
     let claims =
-        "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%_q.read%'";
+        "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%_q.claim%'";
     wait_until(RECOVERY, "the claim to wait", async || number(&client, claims).await == 1).await;
     assert_eq!(stage.runs.len(), 0);
     standby.start_again().unwrap();

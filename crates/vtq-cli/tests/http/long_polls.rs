@@ -90,7 +90,7 @@ async fn revoking_a_token_ends_its_long_poll() {
     let request = api("POST", "/queues/orders/read", Some(&token)).body(body).unwrap();
     let waiting = tokio::spawn(call(site.router.clone(), request));
     let has_read = "SELECT count(*) > 0 FROM pg_stat_activity
-        WHERE datname = current_database() AND pid <> pg_backend_pid() AND query ~ '[.]read\"?[(]'";
+        WHERE datname = current_database() AND pid <> pg_backend_pid() AND query ~ '[.]claim\"[(]'";
     wait_until(LIMIT, "the first read", async || site.sql(has_read).await == "t").await;
 
     site.vtq.revoke_token("worker").await.unwrap();
