@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 pub(crate) struct Permits {
     semaphore: Semaphore,
     shards: usize,
-    /// How many messages are about to ask for a permit, including those of the claims in progress.
+    /// How many messages are about to ask for a permit. That includes the messages that running claims may return.
     expected: AtomicUsize,
 }
 
