@@ -274,16 +274,22 @@ SET jit = off
 AS $$
 DECLARE
     changed_ct bigint;
+    first_at timestamptz;
 BEGIN
     EXECUTE format($sql$
-        UPDATE vtq.%I AS m
-        SET ready_at = CASE WHEN vtq._awaits_turn(m) THEN m.ready_at ELSE $2 END,
-            vt = CASE WHEN vtq._awaits_turn(m) THEN m.ready_at ELSE $2 END,
-            arrives_at = CASE WHEN m.arrives_at > $2 THEN $2 ELSE m.arrives_at END
-        WHERE m.msg_id = ANY ($1) AND vtq._due_at(m) > $2
-    $sql$, queue) USING msg_ids, clock_timestamp();
-    GET DIAGNOSTICS changed_ct = ROW_COUNT;
+        WITH changed AS (
+            UPDATE vtq.%I AS m
+            SET ready_at = CASE WHEN vtq._awaits_turn(m) THEN m.ready_at ELSE $2 END,
+                vt = CASE WHEN vtq._awaits_turn(m) THEN m.ready_at ELSE $2 END,
+                arrives_at = CASE WHEN m.arrives_at > $2 THEN $2 ELSE m.arrives_at END
+            WHERE m.msg_id = ANY ($1) AND vtq._due_at(m) > $2
+            RETURNING m.lane, m.arrives_at
+        )
+        -- Signals make this frequent for exclusive keys. They have no order, and the mark's audit covers a clock step.
+        SELECT count(*), min(c.arrives_at) FILTER (WHERE vtq._is_group(c.lane)) FROM changed AS c
+    $sql$, queue) INTO changed_ct, first_at USING msg_ids, clock_timestamp();
     IF changed_ct > 0 THEN
+        PERFORM vtq._lower_arrival_floor(queue, first_at);
         PERFORM vtq._notify(queue);
     END IF;
     RETURN changed_ct;

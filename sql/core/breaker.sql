@@ -190,19 +190,20 @@ DECLARE
     at timestamptz := clock_timestamp();
     find_oldest text := format($sql$
         SELECT m.msg_id FROM vtq.%I AS m
-        WHERE m.arrives_at IS NOT NULL AND m.arrives_at <= $1
+        WHERE m.arrives_at BETWEEN $2 AND $1
         ORDER BY m.arrives_at, m.msg_id
         LIMIT 1
     $sql$, (vtq._setting(queue)).queue);
+    floor_at timestamptz := vtq._arrival_floor(queue);
     oldest_before bigint;
     oldest_after bigint;
 BEGIN
-    EXECUTE find_oldest INTO oldest_before USING at;
+    EXECUTE find_oldest INTO oldest_before USING at, floor_at;
     IF oldest_before IS NULL THEN
         RETURN false;
     END IF;
     EXECUTE 'SELECT ' || vtq._per_queue_function(queue, 'admit') || '()';
-    EXECUTE find_oldest INTO oldest_after USING at;
+    EXECUTE find_oldest INTO oldest_after USING at, floor_at;
     RETURN oldest_after IS DISTINCT FROM oldest_before;
 END;
 $$;

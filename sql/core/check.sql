@@ -119,6 +119,7 @@ AS $$
 DECLARE
     at timestamptz := clock_timestamp();
     setting vtq._queue := vtq._setting(queue);
+    floor_at timestamptz := vtq._arrival_floor(queue);
     level smallint;
     scan_ct bigint;
     front record;
@@ -126,18 +127,22 @@ DECLARE
     held_until timestamptz;
 BEGIN
     ready_ct := 0;
-    is_blocked := false;
+    -- With floors, the search for waiting messages would scan all dead rows, so some are assumed.
+    is_blocked := floor_at > '-infinity';
     FOREACH level IN ARRAY setting.priorities LOOP
         scan_ct := 1000;
         LOOP
             EXECUTE format($sql$
                 SELECT count(*) AS due_ct, count(*) FILTER (WHERE d.vt > $2) AS leased_ct, min(d.vt) FILTER (WHERE d.vt > $2) AS expires_at,
-                    (SELECT m.ready_at FROM vtq.%1$I AS m WHERE m.priority = $1 AND m.ready_at > $2 ORDER BY m.ready_at LIMIT 1) AS next_at,
-                    (SELECT m.arrives_at FROM vtq.%1$I AS m WHERE m.arrives_at IS NOT NULL ORDER BY m.arrives_at LIMIT 1) AS arrives_at
+                    (
+                        SELECT m.ready_at FROM vtq.%1$I AS m
+                        WHERE m.priority = $1 AND m.ready_at > $2 AND ($5 = '-infinity' OR m.ready_at < 'infinity') ORDER BY m.ready_at LIMIT 1
+                    ) AS next_at,
+                    (SELECT m.arrives_at FROM vtq.%1$I AS m WHERE m.arrives_at >= $5 ORDER BY m.arrives_at LIMIT 1) AS arrives_at
                 FROM (
                     SELECT m.vt FROM vtq.%1$I AS m WHERE m.priority = $1 AND m.ready_at BETWEEN $3 AND $2 ORDER BY m.ready_at LIMIT $4
                 ) AS d
-            $sql$, queue) INTO front USING level, at, vtq._low_water_at(queue, level), scan_ct;
+            $sql$, queue) INTO front USING level, at, vtq._low_water_at(queue, level), scan_ct, floor_at;
             -- Ready messages usually come after those in flight.
             EXIT WHEN front.leased_ct < scan_ct;
             scan_ct := scan_ct * 4;

@@ -114,7 +114,8 @@ BEGIN
     END IF;
     IF keeps_ids THEN
         PERFORM vtq._yield_heads(queue, entering);
-        PERFORM vtq._lower_low_water(queue, (SELECT min(e.ready_at) FROM unnest(entering) AS e));
+        PERFORM vtq._lower_low_water(queue, min(e.ready_at)), vtq._lower_arrival_floor(queue, min(e.arrives_at))
+        FROM unnest(entering) AS e;
     END IF;
     RETURN ids;
 END;

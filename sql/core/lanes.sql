@@ -49,31 +49,43 @@ SET jit = off
 SET enable_bitmapscan = off
 AS $$
 DECLARE
+    after_places bigint[];
+    after_ids bigint[];
     restarted_ct bigint;
+    first_at timestamptz;
 BEGIN
+    lanes := ARRAY(SELECT DISTINCT unnest(lanes));
+    IF vtq._arrival_floor(queue) > '-infinity' THEN
+        EXECUTE 'SELECT after_places, after_ids FROM ' || vtq._per_queue_function(queue, 'lane_starts') || '($1)'
+        INTO after_places, after_ids USING lanes;
+    END IF;
     EXECUTE format($sql$
-        UPDATE vtq.%1$I AS m
-        SET arrives_at = vtq._arrival_time(vtq._returning_position(m), $2), lane_place = vtq._returning_position(m)
-        WHERE m.msg_id = ANY (ARRAY(
-            SELECT (
-                SELECT w.msg_id FROM vtq.%1$I AS w
-                WHERE w.lane = l.lane AND vtq._is_waiting(w)
-                ORDER BY vtq._lane_position(w) DESC, w.msg_id DESC
-                LIMIT 1
-                FOR UPDATE SKIP LOCKED
-            )
-            FROM (SELECT DISTINCT unnest($1)) AS l (lane)
-            WHERE (
-                SELECT bool_or(f.is_waiting) FROM (
-                    SELECT vtq._is_waiting(w) AS is_waiting FROM vtq.%1$I AS w
-                    WHERE w.lane = l.lane AND vtq._is_admitted(w)
-                    ORDER BY vtq._lane_position(w), w.msg_id
-                    LIMIT vtq._slot_ct(l.lane, $3)
-                ) AS f
-            )
-        ))
-    $sql$, queue) USING lanes, clock_timestamp(), (vtq._setting(queue)).exclusive_limit;
-    GET DIAGNOSTICS restarted_ct = ROW_COUNT;
+        WITH returned AS (
+            UPDATE vtq.%1$I AS m
+            SET arrives_at = vtq._arrival_time(vtq._returning_position(m), $2), lane_place = vtq._returning_position(m)
+            WHERE m.msg_id = ANY (ARRAY(
+                SELECT (
+                    SELECT w.msg_id FROM vtq.%1$I AS w
+                    WHERE w.lane = l.lane AND vtq._is_waiting(w)
+                    ORDER BY vtq._lane_position(w) DESC, w.msg_id DESC
+                    LIMIT 1
+                    FOR UPDATE SKIP LOCKED
+                )
+                FROM unnest($1, $4, $5) AS l (lane, after_place, after_id)
+                WHERE (
+                    SELECT bool_or(f.is_waiting) FROM (
+                        SELECT vtq._is_waiting(w) AS is_waiting FROM vtq.%1$I AS w
+                        WHERE w.lane = l.lane AND vtq._is_admitted_after(w, l.after_place, l.after_id)
+                        ORDER BY vtq._lane_position(w), w.msg_id
+                        LIMIT vtq._slot_ct(l.lane, $3)
+                    ) AS f
+                )
+            ))
+            RETURNING m.arrives_at
+        )
+        SELECT count(*), min(r.arrives_at) FROM returned AS r
+    $sql$, queue) INTO restarted_ct, first_at USING lanes, clock_timestamp(), (vtq._setting(queue)).exclusive_limit, after_places, after_ids;
+    PERFORM vtq._lower_arrival_floor(queue, first_at);
     RETURN restarted_ct;
 END;
 $$;
@@ -85,6 +97,7 @@ $$;
 --   index     _<queue>_lanes
 -- A head that has not used an attempt, and is not stopping, becomes an arrival again. Any other head stays first, and its position is
 -- lowered to say so. A locked head is skipped; the admission lowers its position.
+-- The floor of a lane may only be passed under the lane's lock. So with floors, that lock is needed too, for up to 100 heads.
 -- A head is rewritten even if it is not overtaken. A REPEATABLE READ transaction that ends it cannot see the returned
 -- messages, and now fails with 40001 instead of promoting a later one.
 CREATE OR REPLACE FUNCTION vtq._yield_heads(queue text, returned vtq._message[])
@@ -97,10 +110,13 @@ SET enable_bitmapscan = off
 SET enable_hashjoin = off
 SET enable_mergejoin = off
 AS $$
+DECLARE
+    has_floors boolean := vtq._may_have_floors_after(queue, '-infinity');
+    has_lowered boolean;
 BEGIN
     EXECUTE format($sql$
         WITH heads AS MATERIALIZED (
-            SELECT h.msg_id, r.lane_place - 1 AS before_returned, h.is_overtaken, h.is_overtaken AND h.is_untried AS yields
+            SELECT h.msg_id, r.lane, r.lane_place - 1 AS before_returned, h.is_overtaken, h.is_overtaken AND h.is_untried AS yields
             FROM (
                 SELECT DISTINCT ON (n.lane) n.lane, n.lane_place, n.msg_id FROM unnest($1) AS n
                 WHERE n.lane_place IS NOT NULL
@@ -116,15 +132,26 @@ BEGIN
                 )
                 FOR UPDATE SKIP LOCKED
             ) AS h
+        ),
+        lowered AS MATERIALIZED (
+            SELECT h.msg_id
+            FROM (SELECT s.* FROM heads AS s WHERE s.is_overtaken AND NOT s.yields LIMIT CASE WHEN $3 THEN 100 END) AS h
+            WHERE NOT $3 OR pg_try_advisory_xact_lock(hashtextextended('vtq.lane.' || $4 || '.' || h.lane, 0))
+        ),
+        rewritten AS (
+            UPDATE vtq.%1$I AS m
+            SET lane_place = CASE WHEN h.msg_id IN (TABLE lowered) THEN h.before_returned ELSE vtq._lane_position(m) END,
+                arrives_at = CASE WHEN h.yields THEN vtq._arrival_time(vtq._lane_position(m), $2) END,
+                ready_at = CASE WHEN h.yields THEN 'infinity' ELSE m.ready_at END,
+                vt = CASE WHEN h.yields AND m.ready_at <= $2 THEN 'infinity' ELSE m.vt END
+            FROM heads AS h
+            WHERE m.msg_id = h.msg_id
         )
-        UPDATE vtq.%1$I AS m
-        SET lane_place = CASE WHEN h.is_overtaken AND NOT h.yields THEN h.before_returned ELSE vtq._lane_position(m) END,
-            arrives_at = CASE WHEN h.yields THEN vtq._arrival_time(vtq._lane_position(m), $2) END,
-            ready_at = CASE WHEN h.yields THEN 'infinity' ELSE m.ready_at END,
-            vt = CASE WHEN h.yields AND m.ready_at <= $2 THEN 'infinity' ELSE m.vt END
-        FROM heads AS h
-        WHERE m.msg_id = h.msg_id
-    $sql$, queue) USING returned, clock_timestamp();
+        SELECT EXISTS (TABLE lowered)
+    $sql$, queue) INTO has_lowered USING returned, clock_timestamp(), has_floors, queue;
+    IF has_lowered THEN
+        PERFORM vtq._lower_arrival_floor(queue, '-infinity');
+    END IF;
 END;
 $$;
 
@@ -262,6 +289,7 @@ BEGIN
     EXECUTE format($sql$
         UPDATE vtq.%I AS m SET (arrives_at, ready_at, vt, lane_place) = ($2, 'infinity', 'infinity', NULL) WHERE m.msg_id = $1
     $sql$, queue) USING msg_id, due;
+    PERFORM vtq._lower_arrival_floor(queue, due);
     PERFORM vtq._after_removal(queue, removed, 'postponed');
 END;
 $$;

@@ -1,5 +1,6 @@
 -- The low-water mark: a position in each priority before which a queue has only dead rows. A queue has a mark only while an
--- old snapshot keeps those rows. docs/internals/performance.md explains why the mark hides no message.
+-- old snapshot keeps those rows. docs/internals/performance.md explains why the mark hides no message. floors.sql extends
+-- it to the messages in lanes.
 
 -- vtq._low_water_start: where a read from the start of the queue begins. It first advances a mark that is older than 100 ms.
 --   queue, priorities   the queue's name and levels
@@ -16,26 +17,42 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    mark vtq._low_water := vtq._low_water_mark(queue);
+    mark vtq._low_water := vtq._current_mark(queue, priorities);
     at timestamptz;
-    is_fresh boolean;
     level smallint;
 BEGIN
     IF mark.queue IS NULL THEN
         RETURN;
     END IF;
     at := clock_timestamp();
-    is_fresh := coalesce(mark.checked_at BETWEEN at - interval '100 ms' AND at, false);
-    IF NOT is_fresh AND vtq._lock_low_water(queue) THEN
-        mark := vtq._advance_low_water(queue, priorities);
-        is_fresh := mark.checked_at IS NOT NULL;
+    FOREACH level IN ARRAY priorities LOOP
+        after_ready_at := after_ready_at || vtq._mark_ready_at(mark, level, vtq._is_fresh_mark(mark, at));
+        after_msg_id := after_msg_id || vtq._mark_msg_id(mark, level, vtq._is_fresh_mark(mark, at));
+    END LOOP;
+END;
+$$;
+
+-- vtq._current_mark: the mark that a read uses. It first advances a mark that is older than 100 ms.
+--   queue, priorities   the queue's name and levels. Null: the levels are looked up
+--   returns  null if the queue has no usable mark
+--   writes   as vtq._advance_low_water
+CREATE OR REPLACE FUNCTION vtq._current_mark(queue text, priorities smallint[])
+RETURNS vtq._low_water
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    mark vtq._low_water := vtq._low_water_mark(queue);
+    at timestamptz;
+BEGIN
+    IF mark.queue IS NULL THEN
+        RETURN NULL;
     END IF;
-    IF is_fresh OR vtq._is_usable_mark(mark, at) THEN
-        FOREACH level IN ARRAY priorities LOOP
-            after_ready_at := after_ready_at || vtq._mark_ready_at(mark, level, is_fresh);
-            after_msg_id := after_msg_id || vtq._mark_msg_id(mark, level, is_fresh);
-        END LOOP;
+    at := clock_timestamp();
+    IF NOT vtq._is_fresh_mark(mark, at) AND vtq._lock_low_water(queue) THEN
+        RETURN vtq._advance_low_water(queue, coalesce(priorities, (vtq._setting(queue)).priorities));
     END IF;
+    RETURN CASE WHEN vtq._is_usable_mark(mark, at) THEN mark END;
 END;
 $$;
 
@@ -102,19 +119,25 @@ AS $$
 DECLARE
     line regclass := to_regclass(format('vtq.%I', '_' || queue || '_line'));
     dead_ct bigint := pg_stat_get_xact_tuples_returned(line) - pg_stat_get_xact_tuples_fetched(line);
+    by_time regclass := to_regclass(format('vtq.%I', '_' || queue || '_arrivals'));
+    dead_arrival_ct bigint := pg_stat_get_xact_tuples_returned(by_time) - pg_stat_get_xact_tuples_fetched(by_time);
     at timestamptz := clock_timestamp();
     first record;
 BEGIN
     IF NOT vtq._lock_low_water(queue) THEN
         RETURN;
-    ELSIF (vtq._low_water_mark(queue)).checked_at IS NOT NULL THEN
+    ELSIF (vtq._current_mark(queue, priorities)).checked_at IS NOT NULL THEN
         RETURN;
     END IF;
     first := vtq._first_messages(queue, priorities, NULL, at);
-    IF pg_stat_get_xact_tuples_returned(line) - pg_stat_get_xact_tuples_fetched(line) - dead_ct > vtq._tolerated_dead_rows() THEN
+    PERFORM vtq._first_arrival(queue, NULL, at);
+    IF pg_stat_get_xact_tuples_returned(line) - pg_stat_get_xact_tuples_fetched(line) - dead_ct > vtq._tolerated_dead_rows()
+        OR pg_stat_get_xact_tuples_returned(by_time) - pg_stat_get_xact_tuples_fetched(by_time) - dead_arrival_ct > vtq._tolerated_dead_arrivals()
+    THEN
         -- This mark skips nothing. It is inserted first, so that vtq._lower_low_water sees that the table is in use.
-        INSERT INTO vtq._low_water (queue, checked_at, settled_at, pending_at, writers, first_msg_ids, created_at)
-        VALUES (queue, at, '-infinity', '-infinity', '{}', first.msg_ids, at);
+        INSERT INTO vtq._low_water (queue, checked_at, settled_at, pending_at, writers, first_msg_ids, created_at, floor_series)
+        -- The per-queue functions of an earlier release would not maintain the floors.
+        VALUES (queue, at, '-infinity', '-infinity', '{}', first.msg_ids, at, CASE WHEN vtq._has_current_functions(queue) THEN gen_random_uuid() END);
         PERFORM vtq._advance_low_water(queue, priorities);
     END IF;
 END;
@@ -131,7 +154,7 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF vtq._may_have_mark(queue) AND has_table_privilege(to_regclass('vtq._low_water'), 'INSERT') AND ready_at < clock_timestamp() THEN
+    IF vtq._may_have_mark(queue) AND vtq._may_request(current_user) AND ready_at < clock_timestamp() THEN
         INSERT INTO vtq._low_water (queue, checked_at, settled_at) VALUES (queue, 'infinity', ready_at);
     END IF;
 END;
@@ -140,8 +163,8 @@ $$;
 -- vtq._advance_low_water: replaces a queue's mark with a current one, or removes it when it is no longer needed.
 --   queue, priorities   the queue's name and levels. The caller holds the lock of vtq._lock_low_water
 --   returns  the new mark; null if there is none
---   writes   vtq._low_water
---   index    _<queue>_line, primary key
+--   writes   vtq._low_water, vtq._lane_floor, vtq._floors_until
+--   index    _<queue>_line, _<queue>_arrivals, primary key
 -- The order of the steps matters. Each statement sees the transactions that an earlier one has found to be committed.
 CREATE OR REPLACE FUNCTION vtq._advance_low_water(queue text, priorities smallint[])
 RETURNS vtq._low_water
@@ -165,6 +188,7 @@ DECLARE
     audit_end bigint;
     stray_at timestamptz;
     first record;
+    arrival record;
 BEGIN
     -- 1. Remove the mark, and the requests to lower it.
     WITH removed AS (
@@ -180,8 +204,18 @@ BEGIN
     END IF;
     -- A mark from the future shows that the clock was set back.
     IF (old.checked_at <= at AND new.expires_at >= at AND old.settled_at IS NOT NULL) IS NOT TRUE THEN
+        IF vtq._may_move_lane_floors() AND has_table_privilege('vtq._lane_floor', 'DELETE') THEN
+            DELETE FROM vtq._lane_floor AS f WHERE f.queue = queue;
+        END IF;
+        PERFORM vtq._announce_floors(NULL) WHERE old.floor_series IS NOT NULL;
         RETURN NULL;
     END IF;
+    -- A request for the start of the queue also discards the floors of the lanes.
+    new.floor_series := CASE
+        WHEN old.floor_series IS NULL OR NOT vtq._may_all_writers_request(queue) THEN NULL
+        WHEN old.settled_at = '-infinity' THEN gen_random_uuid()
+        ELSE old.floor_series
+    END;
 
     -- 2. Find a time at which only transactions that have since ended were writing.
     EXECUTE format('SELECT m.msg_id FROM %s AS m WHERE m.msg_id >= $1 ORDER BY m.msg_id DESC LIMIT 1', live) INTO highest_id
@@ -206,21 +240,30 @@ BEGIN
     audit_end := coalesce(nullif(old.audit_page, 0), pg_relation_size(live) / current_setting('block_size')::bigint);
     new.audit_page := greatest(0, audit_end - least(1000, ceil(extract(epoch FROM at - old.checked_at) * 1000)));
     EXECUTE format($sql$
-        SELECT min(c.ready_at)
+        SELECT min(coalesce(c.arrives_at, c.ready_at))
         FROM (
-            SELECT m.priority, m.ready_at, m.msg_id FROM %1$s AS m WHERE m.msg_id > $2
+            SELECT m.priority, m.ready_at, m.arrives_at, m.msg_id FROM %1$s AS m WHERE m.msg_id > $2
             UNION ALL
-            SELECT m.priority, m.ready_at, m.msg_id FROM %1$s AS m WHERE m.ctid >= $3 AND m.ctid < $4
+            SELECT m.priority, m.ready_at, m.arrives_at, m.msg_id FROM %1$s AS m WHERE m.ctid >= $3 AND m.ctid < $4
         ) AS c
         WHERE (c.ready_at, c.msg_id) <= ($5[array_position($1, c.priority)], $6[array_position($1, c.priority)])
+            OR (c.arrives_at, c.msg_id) < ($7, $8)
     $sql$, live) INTO stray_at
     USING priorities, unchecked_id, format('(%s,0)', new.audit_page)::tid, format('(%s,0)', audit_end)::tid,
         ARRAY(SELECT vtq._mark_ready_at(old, p, false) FROM unnest(priorities) AS p),
-        ARRAY(SELECT vtq._mark_msg_id(old, p, false) FROM unnest(priorities) AS p);
+        ARRAY(SELECT vtq._mark_msg_id(old, p, false) FROM unnest(priorities) AS p),
+        vtq._mark_arrives_at(old, false), vtq._mark_arrival_id(old, false);
     old.settled_at := least(old.settled_at, stray_at);
 
-    -- 4. Find the first message of each priority.
+    -- 4. Find the first message of each priority, and the first arrival.
     first := vtq._first_messages(queue, priorities, old, at);
+    new.first_arrives_at := NULL;
+    IF new.floor_series IS NOT NULL THEN
+        arrival := vtq._first_arrival(queue, old, at);
+        new.first_arrives_at := arrival.arrives_at;
+        new.first_arrival_id := arrival.msg_id;
+        PERFORM vtq._announce_floors(at + interval '2 min');
+    END IF;
     new.checked_at := at;
     new.priorities := priorities;
     new.first_ready_ats := first.ready_ats;
@@ -276,7 +319,7 @@ CREATE OR REPLACE FUNCTION vtq._low_water_mark(queue text)
 RETURNS vtq._low_water
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET enable_sort = off
@@ -312,7 +355,7 @@ BEGIN
     ) IS NOT TRUE THEN
         RETURN false;
     END IF;
-    RETURN pg_try_advisory_xact_lock(hashtextextended('vtq.low_water.' || queue, 0));
+    RETURN pg_try_advisory_xact_lock(vtq._low_water_lock(queue));
 END;
 $$;
 
@@ -328,7 +371,31 @@ DECLARE
     marks regclass := to_regclass('vtq._low_water');
 BEGIN
     RETURN pg_relation_size(marks, 'main') > 0 AND has_table_privilege(marks, 'SELECT')
-        AND pg_relation_size(to_regclass(format('vtq.%I', '_' || queue || '_line')), 'main') > vtq._small_index_size();
+        AND (
+            pg_relation_size(to_regclass(format('vtq.%I', '_' || queue || '_line')), 'main') > vtq._small_index_size()
+            OR pg_relation_size(to_regclass(format('vtq.%I', '_' || queue || '_arrivals')), 'main') > vtq._small_key_index_size()
+        );
+END;
+$$;
+
+-- vtq._has_mark: whether a queue has a mark or a request that this session may read. It is cheaper than fetching the mark.
+--   index    primary key of vtq._low_water
+-- A standby cannot read that table, so a caller that may run there first checks its size.
+CREATE OR REPLACE FUNCTION vtq._has_mark(queue text)
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET enable_sort = off
+SET jit = off
+AS $$
+BEGIN
+    IF has_table_privilege('vtq._low_water'::regclass, 'SELECT') THEN
+        PERFORM FROM vtq._low_water AS w WHERE w.queue = $1 ORDER BY w.checked_at DESC LIMIT 1;
+    END IF;
+    RETURN FOUND;
 END;
 $$;
 
@@ -339,15 +406,35 @@ CREATE OR REPLACE FUNCTION vtq._tolerated_dead_rows()
 RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT 2000 $$;
 
+-- vtq._tolerated_dead_arrivals: the same for the search for arrivals. Each of them means several dead rows in a lane.
+CREATE OR REPLACE FUNCTION vtq._tolerated_dead_arrivals()
+RETURNS integer LANGUAGE sql STABLE PARALLEL SAFE
+AS $$ SELECT vtq._tolerated_dead_rows() / 2 $$;
+
 -- vtq._small_index_size: the size in bytes up to which the index _<queue>_line has too few entries to need a mark.
 CREATE OR REPLACE FUNCTION vtq._small_index_size()
 RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT 131072::bigint $$;
 
+-- vtq._small_key_index_size: the same for the indexes of arrivals, lanes and released keys.
+CREATE OR REPLACE FUNCTION vtq._small_key_index_size()
+RETURNS bigint LANGUAGE sql STABLE PARALLEL SAFE
+AS $$ SELECT vtq._small_index_size() / 4 $$;
+
+-- vtq._low_water_lock: the key of the advisory lock of vtq._lock_low_water.
+CREATE OR REPLACE FUNCTION vtq._low_water_lock(queue text)
+RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT hashtextextended('vtq.low_water.' || queue, 0) $$;
+
 -- vtq._are_recent_positions: whether each priority has a read position that is too recent for many dead rows to follow it.
 CREATE OR REPLACE FUNCTION vtq._are_recent_positions(after_ready_at timestamptz[], priorities smallint[], at timestamptz)
 RETURNS boolean LANGUAGE sql STABLE PARALLEL SAFE
 AS $$ SELECT (cardinality(after_ready_at) >= cardinality(priorities) AND at - interval '2 s' <= ALL (after_ready_at)) IS TRUE $$;
+
+-- vtq._is_fresh_mark: whether a read uses a mark without advancing it.
+CREATE OR REPLACE FUNCTION vtq._is_fresh_mark(mark anyelement, at timestamptz)
+RETURNS boolean LANGUAGE sql STABLE PARALLEL SAFE
+AS $$ SELECT (mark.checked_at BETWEEN at - interval '100 ms' AND at) IS TRUE $$;
 
 -- vtq._is_usable_mark: whether a session that cannot advance a mark may use it. An abandoned mark would never be audited.
 CREATE OR REPLACE FUNCTION vtq._is_usable_mark(mark anyelement, at timestamptz)

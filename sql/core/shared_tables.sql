@@ -144,11 +144,25 @@ BEGIN
             "grants": [
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "DELETE"]},
                 {"to": ["operate"], "privileges": ["SELECT", "INSERT"]},
-                {"to": ["read"], "privileges": ["SELECT"]}
+                {"to": ["send_unique", "signal", "read"], "privileges": ["SELECT"]},
+                {"to": ["send_unique", "signal"], "privileges": ["INSERT"], "columns": ["queue", "checked_at", "settled_at"]}
             ],
-            "ids": [{"column": "settled_id"}, {"column": "pending_id"}],
+            "ids": [{"column": "settled_id"}, {"column": "pending_id"}, {"column": "first_arrival_id"}],
             "lifetime": "Sweeps replace the rows of a queue.",
             "if_emptied": "Nothing. Reads search from the start of the queue."
+        },
+        {
+            "name": "_lane_floor", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
+            "subscriber": "write",
+            "grants": [
+                {"to": ["work"], "privileges": ["SELECT", "INSERT", "DELETE"]},
+                {"to": ["operate"], "privileges": ["SELECT", "INSERT"]},
+                {"on": "_floors_until", "privileges": ["SELECT"]},
+                {"to": ["work"], "on": "_floors_until", "privileges": ["UPDATE"]}
+            ],
+            "ids": [{"column": "after_id"}],
+            "lifetime": "A read deletes the rows of a queue together with its low-water mark.",
+            "if_emptied": "Nothing. Searches begin at the start of each lane."
         },
         {
             "name": "_taken", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",

@@ -106,6 +106,7 @@ BEGIN
             IF outcome = 'replaced' AND delay IS NOT NULL AND due < coalesce(holder.arrives_at, nullif(holder.ready_at, 'infinity')) THEN
                 -- Workers have set their timers to the later time.
                 PERFORM vtq._notify(queue);
+                PERFORM vtq._lower_arrival_floor(queue, due) WHERE holder.arrives_at IS NOT NULL;
             END IF;
             RETURN NEXT;
             RETURN;

@@ -58,8 +58,8 @@ BEGIN
     is_partial := false;
     EXECUTE format($sql$
         SELECT array_agg(DISTINCT d.lane), count(*)
-        FROM (SELECT m.lane FROM vtq.%I AS m WHERE m.arrives_at <= $1 ORDER BY m.arrives_at, m.msg_id LIMIT $2) AS d
-    $sql$, queue) INTO lanes, due_ct USING at, max_ct;
+        FROM (SELECT m.lane FROM vtq.%I AS m WHERE m.arrives_at BETWEEN $3 AND $1 ORDER BY m.arrives_at, m.msg_id LIMIT $2) AS d
+    $sql$, queue) INTO lanes, due_ct USING at, max_ct, vtq._arrival_floor(queue);
     IF due_ct = max_ct THEN
         EXECUTE format($sql$
             WITH RECURSIVE walked (lane) AS (

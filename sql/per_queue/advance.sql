@@ -15,16 +15,22 @@ SET search_path = pg_catalog
 AS $body$
 DECLARE
     at timestamptz := clock_timestamp();
-    lowest CONSTANT bigint := -9223372036854775807;
     setting record;
     each_lane text;
     has_groups boolean := false;
     has_exclusive_keys boolean := false;
     paused jsonb := '{}';
     is_pause_unknown boolean := false;
+    -- Where the lanes and the arrivals begin: see sql/core/floors.sql.
+    may_have_floors boolean := has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT')
+        AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', at);
+    after_places bigint[];
+    after_ids bigint[];
+    floor_at timestamptz;
+    floor_id bigint;
     next_ids bigint[] := '{}';
     promoted_ct integer;
-    blocked_ct integer;
+    blocked record;
 BEGIN
     SELECT q.exclusive_limit, q.key_rate_limit IS NOT NULL AS has_rate, q.group_on_dead = 'pause' AS may_pause INTO setting
     FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
@@ -32,6 +38,9 @@ BEGIN
         has_groups := has_groups OR vtq._is_group(each_lane);
         has_exclusive_keys := has_exclusive_keys OR NOT vtq._is_group(each_lane);
     END LOOP;
+    IF may_have_floors AND (has_exclusive_keys OR positions IS NULL) THEN
+        SELECT s.after_places, s.after_ids INTO after_places, after_ids FROM vtq."_QUEUE.lane_starts"(lanes) AS s;
+    END IF;
 
     -- 1. Lock the next message of each group. This waits for an admission that has locked it. The lanes are sorted, so that
     -- two sessions cannot deadlock.
@@ -46,14 +55,13 @@ BEGIN
         next_ids := ARRAY(
             SELECT n.msg_id
             FROM (
-                SELECT e.* FROM unnest(lanes, positions, msg_ids) AS e (lane, lane_place, msg_id)
+                SELECT e.* FROM unnest(lanes, coalesce(positions, after_places), coalesce(msg_ids, after_ids)) AS e (lane, lane_place, msg_id)
                 WHERE vtq._is_group(e.lane) AND NOT paused ? e.lane
                 ORDER BY e.lane
             ) AS e
             CROSS JOIN LATERAL (
                 SELECT m.msg_id FROM vtq."QUEUE" AS m
-                WHERE m.lane = e.lane AND vtq._is_waiting(m)
-                    AND (vtq._lane_position(m), m.msg_id) > (coalesce(e.lane_place, lowest), coalesce(e.msg_id, lowest))
+                WHERE m.lane = e.lane AND vtq._is_waiting(m) AND vtq._is_admitted_after(m, e.lane_place, e.msg_id)
                 ORDER BY vtq._lane_position(m), m.msg_id
                 LIMIT 1
                 FOR UPDATE
@@ -68,7 +76,7 @@ BEGIN
             SELECT n.msg_id
             FROM (
                 SELECT u.lane, min(u.lane_place) AS lane_place, min(u.msg_id) AS msg_id, sum(coalesce(u.slot_ct, 1)) AS slot_ct
-                FROM unnest(lanes, positions, msg_ids, slot_cts) AS u (lane, lane_place, msg_id, slot_ct)
+                FROM unnest(lanes, coalesce(positions, after_places), coalesce(msg_ids, after_ids), slot_cts) AS u (lane, lane_place, msg_id, slot_ct)
                 WHERE NOT vtq._is_group(u.lane)
                 GROUP BY u.lane
             ) AS e
@@ -76,15 +84,15 @@ BEGIN
                 SELECT count(*) FILTER (WHERE f.is_head) AS ct
                 FROM (
                     SELECT vtq._is_head(m) AS is_head FROM vtq."QUEUE" AS m
-                    WHERE m.lane = e.lane AND vtq._is_admitted(m)
+                    WHERE m.lane = e.lane
+                        AND vtq._is_admitted_after(m, after_places[array_position(lanes, e.lane)], after_ids[array_position(lanes, e.lane)])
                     ORDER BY vtq._lane_position(m), m.msg_id
                     LIMIT setting.exclusive_limit
                 ) AS f
             ) AS heads
             CROSS JOIN LATERAL (
                 SELECT m.msg_id FROM vtq."QUEUE" AS m
-                WHERE m.lane = e.lane AND vtq._is_waiting(m)
-                    AND (vtq._lane_position(m), m.msg_id) > (coalesce(e.lane_place, lowest), coalesce(e.msg_id, lowest))
+                WHERE m.lane = e.lane AND vtq._is_waiting(m) AND vtq._is_admitted_after(m, e.lane_place, e.msg_id)
                 ORDER BY vtq._lane_position(m), m.msg_id
                 LIMIT least(e.slot_ct, setting.exclusive_limit - heads.ct)
                 FOR UPDATE SKIP LOCKED
@@ -93,6 +101,8 @@ BEGIN
     END IF;
     IF next_ids = '{}' THEN
         RETURN 0;
+    ELSIF may_have_floors AND has_groups THEN
+        SELECT f.* INTO floor_at, floor_id FROM vtq._exact_arrival_floor('QUEUE') AS f;
     END IF;
 
     -- 3. Promote them. A message cannot run yet if its group may be paused, if an arrival precedes it in its group, or if
@@ -115,17 +125,23 @@ BEGIN
             AND NOT (vtq._is_undelayed(a) AND a.msg_id > m.msg_id)
         FROM vtq."QUEUE" AS a
         -- With "=" on the lane, the planner could choose _QUEUE_arrivals and scan the arrivals of all lanes.
-        WHERE a.lane BETWEEN m.lane AND m.lane AND vtq._is_arriving(a)
+        WHERE a.lane = ANY (ARRAY[m.lane]) AND vtq._arrives_from(a, floor_at, floor_id)
         ORDER BY a.lane, a.arrives_at, a.msg_id
         LIMIT 1
     ) IS NOT TRUE);
     GET DIAGNOSTICS promoted_ct = ROW_COUNT;
     IF promoted_ct < cardinality(next_ids) OR setting.has_rate THEN
-        UPDATE vtq."QUEUE" AS m
-        SET arrives_at = vtq._arrival_time(vtq._returning_position(m), at), lane_place = vtq._returning_position(m)
-        WHERE m.msg_id = ANY (next_ids) AND coalesce(vtq._is_waiting(m), false);
-        GET DIAGNOSTICS blocked_ct = ROW_COUNT;
-        promoted_ct := cardinality(next_ids) - blocked_ct;
+        WITH returned AS (
+            UPDATE vtq."QUEUE" AS m
+            SET arrives_at = vtq._arrival_time(vtq._returning_position(m), at), lane_place = vtq._returning_position(m)
+            WHERE m.msg_id = ANY (next_ids) AND coalesce(vtq._is_waiting(m), false)
+            RETURNING m.arrives_at
+        )
+        SELECT count(*) AS ct, min(r.arrives_at) AS first_at INTO blocked FROM returned AS r;
+        IF blocked.ct > 0 THEN
+            PERFORM vtq._lower_arrival_floor('QUEUE', blocked.first_at);
+        END IF;
+        promoted_ct := cardinality(next_ids) - blocked.ct;
     END IF;
     RETURN promoted_ct;
 END;

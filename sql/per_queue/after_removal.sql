@@ -53,13 +53,15 @@ BEGIN
     -- 1. Record the messages whose key stays reserved, or that permanently supersede an older copy. An older copy is either
     -- queued or saved for undo. It can change from one to the other, so one statement looks for both.
     -- A role whose privileges were granted by hand may lack those on vtq._taken, which only unique_for requires.
-    is_recorded := has_unique_keys AND reason IN ('done', 'moved') AND (has_unique_for OR has_table_privilege('vtq._taken'::regclass, 'SELECT'));
-    -- A REPEATABLE READ transaction does not see an older copy that was sent after it began, so it assumes that there is one.
-    may_miss_copy := is_recorded AND NOT vtq._sees_all()
-        AND has_table_privilege('vtq._taken'::regclass, 'INSERT') AND has_table_privilege('vtq._taken'::regclass, 'UPDATE');
+    IF has_unique_keys THEN
+        is_recorded := reason IN ('done', 'moved') AND (has_unique_for OR has_table_privilege('vtq._taken'::regclass, 'SELECT'));
+        -- A REPEATABLE READ transaction does not see an older copy that was sent after it began, so it assumes that there is one.
+        may_miss_copy := is_recorded AND NOT vtq._sees_all()
+            AND has_table_privilege('vtq._taken'::regclass, 'INSERT') AND has_table_privilege('vtq._taken'::regclass, 'UPDATE');
+    END IF;
     IF is_recorded AND NOT has_unique_for AND NOT may_miss_copy THEN
-        -- Most queues have no such copy of any key.
-        is_recorded := EXISTS (
+        -- Most queues have no such copy of any key. A large index may be full of dead rows, and is not scanned.
+        is_recorded := pg_relation_size(to_regclass('vtq."_QUEUE_freed"'), 'main') > vtq._small_key_index_size() OR EXISTS (
             SELECT FROM vtq."QUEUE" AS m WHERE m.is_key_free UNION ALL SELECT FROM vtq._taken AS t WHERE t.queue = 'QUEUE'
         );
     END IF;

@@ -44,8 +44,13 @@ DECLARE
     ignored bigint;
 BEGIN
     SELECT q.visibility_timeout, q.max_attempts::integer AS max_attempts, q.timeout, q.priorities, q.aging,
-        (q.paused_until > started) IS NOT TRUE AND num_nonnulls(q.max_in_flight, q.rate_limit) = 0
-            AND NOT EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started) AS is_open,
+        (q.paused_until > started) IS NOT TRUE AND num_nonnulls(q.max_in_flight, q.rate_limit) = 0 AS is_open,
+        -- Null: the search has to begin at a floor.
+        CASE
+            WHEN has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', started)
+            THEN NULL
+            ELSE EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started)
+        END AS has_arrivals,
         -- A queue has one front, so only a queue with one priority uses it. Null: it is not used.
         CASE
             WHEN cardinality(q.priorities) = 1 AND has_sequence_privilege('vtq."_QUEUE_front"'::regclass, 'USAGE')
@@ -56,7 +61,8 @@ BEGIN
     INTO setting
     FROM vtq._queue AS q
     WHERE q.queue = 'QUEUE';
-    is_plain := FOUND AND setting.is_open AND (qty BETWEEN 1 AND 10000) IS TRUE AND reader IS NOT NULL;
+    is_plain := FOUND AND setting.is_open AND (qty BETWEEN 1 AND 10000) IS TRUE AND reader IS NOT NULL
+        AND NOT coalesce(setting.has_arrivals, (vtq."_QUEUE.find_arrivals"(started)).has_arrivals);
     duration := vtq._lease_duration(visibility_timeout, setting.visibility_timeout);
 
     IF setting.front > started THEN

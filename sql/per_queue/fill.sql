@@ -14,16 +14,21 @@ SET enable_bitmapscan = off
 SET jit = off
 AS $body$
 DECLARE
+    after_places bigint[];
+    after_ids bigint[];
     vacant record;
 BEGIN
+    IF has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', clock_timestamp()) THEN
+        SELECT s.after_places, s.after_ids INTO after_places, after_ids FROM vtq."_QUEUE.lane_starts"(lanes) AS s;
+    END IF;
     SELECT array_agg(l.lane) AS lanes, array_agg((slots.ct - heads.ct)::integer) AS slot_cts INTO vacant
-    FROM unnest(lanes) AS l (lane)
+    FROM unnest(lanes) WITH ORDINALITY AS l (lane, n)
     CROSS JOIN LATERAL (SELECT vtq._slot_ct(l.lane, (SELECT q.exclusive_limit FROM vtq._queue AS q WHERE q.queue = 'QUEUE'))) AS slots (ct)
     CROSS JOIN LATERAL (
         SELECT count(*) FROM (
             SELECT FROM (
                 SELECT vtq._is_head(m) AS is_head FROM vtq."QUEUE" AS m
-                WHERE m.lane = l.lane AND vtq._is_admitted(m)
+                WHERE m.lane = l.lane AND vtq._is_admitted_after(m, after_places[l.n], after_ids[l.n])
                 ORDER BY vtq._lane_position(m), m.msg_id
                 -- The heads are first. Only messages of an exclusive key that were locked at their turn can precede them.
                 LIMIT slots.ct + 200
@@ -38,7 +43,7 @@ BEGIN
         WHEN vtq._is_group(l.lane) THEN (
             SELECT vtq._is_waiting(m) FROM vtq."QUEUE" AS m
             WHERE m.msg_id = (
-                SELECT f.msg_id FROM vtq."QUEUE" AS f WHERE f.lane = l.lane AND vtq._is_admitted(f)
+                SELECT f.msg_id FROM vtq."QUEUE" AS f WHERE f.lane = l.lane AND vtq._is_admitted_after(f, after_places[l.n], after_ids[l.n])
                 ORDER BY vtq._lane_position(f), f.msg_id LIMIT 1
             )
             FOR UPDATE SKIP LOCKED

@@ -12,6 +12,10 @@ SET jit = off
 AS $body$
 DECLARE
     started timestamptz := clock_timestamp();
+    -- Where the search for arrivals begins: see sql/core/floors.sql.
+    floor_at timestamptz;
+    floor_id bigint;
+    has_arrivals boolean;
     setting record;
     quota record;
     after_ready_at timestamptz[];
@@ -29,8 +33,13 @@ BEGIN
     IF setting.paused_until > started OR wanted <= 0 THEN
         RETURN ids;
     END IF;
-    IF EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started) THEN
-        PERFORM vtq."_QUEUE.admit"();
+    IF has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', started) THEN
+        SELECT a.* INTO has_arrivals, floor_at, floor_id FROM vtq."_QUEUE.find_arrivals"(started) AS a;
+    ELSE
+        has_arrivals := EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started);
+    END IF;
+    IF has_arrivals THEN
+        PERFORM vtq."_QUEUE.admit_from"(floor_at, floor_id);
         started := clock_timestamp();
     END IF;
     IF setting.is_limited THEN

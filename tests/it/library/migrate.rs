@@ -164,6 +164,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (19, "record_schedule_outcomes"),
             (21, "record_errors_and_presence"),
             (22, "record_declarations"),
+            (23, "add_floors"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -252,6 +253,7 @@ async fn second_migration_changes_nothing() {
         "add_cursors",
         "record_errors_and_presence",
         "record_declarations",
+        "add_floors",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

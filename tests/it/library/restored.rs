@@ -28,7 +28,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 22] = [
+const ALL: [(i32, &str); 23] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -51,6 +51,7 @@ const ALL: [(i32, &str); 22] = [
     (20, "add_cursors"),
     (21, "record_errors_and_presence"),
     (22, "record_declarations"),
+    (23, "add_floors"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -104,6 +105,7 @@ async fn missing_catalog_tables_are_recreated() {
         "_hand_in",
         "_idempotency_key",
         "_kind_figure",
+        "_lane_floor",
         "_low_water",
         "_paced_redrive",
         "_queue",

@@ -75,6 +75,18 @@ BEGIN
     WHERE v.violation IS NOT NULL;
 
     RETURN QUERY
+    SELECT format('%s/%s lies before %s', m.queue, m.msg_id, CASE WHEN vtq._is_arriving(m) THEN 'the arrival floor' ELSE 'the floor of its lane' END)
+    FROM (SELECT DISTINCT w.queue FROM vtq._low_water AS w) AS w
+    CROSS JOIN vtq._low_water_mark(w.queue) AS mark
+    CROSS JOIN vtq._exact_arrival_floor(w.queue) AS arrivals
+    JOIN model.queued AS m ON m.queue = w.queue
+    CROSS JOIN vtq._lane_floor_of(m.queue, mark.floor_series, m.lane) AS lane
+    WHERE CASE
+        WHEN vtq._is_arriving(m) THEN (m.arrives_at, m.msg_id) < (arrivals.arrives_at, arrivals.msg_id)
+        ELSE mark.settled_at > '-infinity' AND (vtq._lane_position(m), m.msg_id) <= (lane.after_place, lane.after_id)
+    END;
+
+    RETURN QUERY
     SELECT format('%s/%s is leased, but does not count toward max_in_flight', m.queue, m.msg_id)
     FROM vtq._rate AS r
     JOIN model.queued AS m ON m.queue = r.queue

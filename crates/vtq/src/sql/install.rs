@@ -252,6 +252,10 @@ macro_rules! has_digest {
     };
 }
 
+/// Whether migration 23 has run.
+pub(super) const HAS_FLOORS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._low_water') AND a.attname = 'floor_series')";
+
 /// Whether migration 22 has run.
 pub(super) const HAS_DECLARATIONS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'declared')";

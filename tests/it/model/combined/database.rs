@@ -22,6 +22,7 @@ use vtq_tests::{connect, install, own_cluster};
 
 use super::batches::Observed;
 use super::change::Changes;
+use super::generator::Marks;
 use super::jobs;
 use super::step::{SESSIONS, Session};
 use super::world::Time;
@@ -89,8 +90,8 @@ impl Database {
     }
 
     /// Empties both queues and sets their options.
-    pub(super) async fn reset(&mut self, options: &str, has_marks: bool, has_pgmq: bool) {
-        let reset = format!("SELECT model.reset('{options}', {has_marks}, {has_pgmq})");
+    pub(super) async fn reset(&mut self, options: &str, marks: Marks, has_pgmq: bool) {
+        let reset = format!("SELECT model.reset('{options}', {}, {has_pgmq})", marks as u8);
         self.observer.batch_execute(&reset).await.unwrap();
         self.history_ct += 1;
         if self.history_ct.is_multiple_of(HISTORIES_PER_CATALOG_VACUUM) {

@@ -1,7 +1,7 @@
 //! Histories that have violated a rule.
 
 use super::database::Database;
-use super::generator::Setup;
+use super::generator::{Marks, Setup};
 use super::jobs::{CHECKPOINTS, CHILDREN, SIGNALS};
 use super::search::replay;
 use super::step::{Call, Filter, Isolation, Item, Outcome, Reader, Request, Send, Step};
@@ -13,7 +13,7 @@ async fn run(steps: &[Step]) {
         options: Options { max_attempts: 3, exclusive_limit: 1, pauses_groups: false, archives: false },
         uses_roles: true,
         inspects: false,
-        has_marks: false,
+        marks: Marks::None,
         is_limited: false,
         has_members: true,
         has_results: false,

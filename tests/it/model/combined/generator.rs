@@ -41,6 +41,9 @@ pub(super) const BY_ID_SEED: u64 = 1 << 44;
 /// Added to a seed without steps, this begins the history with more lanes than an admission takes.
 pub(super) const MANY_KEYS_SEED: u64 = 1 << 45;
 
+/// Added to any other seed, this gives the history groups and low-water marks. Two of three have [`Marks::AheadOfClock`].
+pub(super) const FLOORS_SEED: u64 = 1 << 46;
+
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
 
@@ -163,6 +166,15 @@ const ADMIN_KINDS: [(Kind, u32, f64); 5] = [
     (Kind::Interrupt, 24, 0.6),
 ];
 
+/// Whether reads keep a low-water mark with floors, as they do under an old snapshot. `harness.sql` uses the numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Marks {
+    None = 0,
+    Current = 1,
+    /// The arrival floor is 90 minutes ahead, as if the clock had been set back before each call.
+    AheadOfClock = 2,
+}
+
 /// The choices of a seed that a replay of its steps needs.
 #[derive(Debug, Clone)]
 pub(super) struct Setup {
@@ -171,8 +183,7 @@ pub(super) struct Setup {
     pub(super) uses_roles: bool,
     /// Whether the invariants include the inspection functions.
     pub(super) inspects: bool,
-    /// Whether reads keep a low-water mark, as they do under an old snapshot.
-    pub(super) has_marks: bool,
+    pub(super) marks: Marks,
     /// Whether the queues have a `max_in_flight`. It is never reached.
     pub(super) is_limited: bool,
     /// Whether the history has batches. `Feature::Batches` is about sending several messages in one call.
@@ -209,6 +220,7 @@ impl Generator {
         let mut rng = StdRng::seed_from_u64(seed);
         let (has_calls_by_id, seed) = (seed & BY_ID_SEED != 0, seed & !BY_ID_SEED);
         let (has_many_keys, seed) = (seed & MANY_KEYS_SEED != 0, seed & !MANY_KEYS_SEED);
+        let (has_floors, seed) = (seed & FLOORS_SEED != 0, seed & !FLOORS_SEED);
         let administers = seed >= FIRST_ADMIN_SEED;
         let has_steps = seed >= FIRST_STEP_SEED;
         let is_quick = seed >= FIRST_QUICK_SEED && !seed.is_multiple_of(8);
@@ -219,6 +231,7 @@ impl Generator {
             let probability = match feature {
                 Feature::Transactions | Feature::SecondQueue if has_steps => 0.75,
                 Feature::Transactions if administers => 0.9,
+                Feature::Groups if has_floors => 1.0,
                 Feature::Pgmq if !has_pgmq => 0.0,
                 _ => probability,
             };
@@ -267,7 +280,11 @@ impl Generator {
             options,
             uses_roles: rng.random(),
             inspects: rng.random_bool(0.06),
-            has_marks: seed % 5 == 2,
+            marks: match (has_floors, seed % 3, seed % 5) {
+                (true, 1.., _) => Marks::AheadOfClock,
+                (true, _, _) | (_, _, 2) => Marks::Current,
+                _ => Marks::None,
+            },
             is_limited: seed % 10 == 3,
             has_members: if administers {
                 rng.random_bool(if has_steps { 0.8 } else { 0.6 })

@@ -43,14 +43,18 @@ SELECT FROM model.rewrite('random()', 'model.random()');
 
 -- In a history with marks, every read advances a low-water mark. The mark follows the clock closely, never expires, and has no
 -- audit, which would hide other faults in tables this small.
-CREATE SEQUENCE model.has_marks MINVALUE 0;
-GRANT ALL ON SEQUENCE model.has_marks TO PUBLIC;
+CREATE SEQUENCE model.marks MINVALUE 0;
+GRANT ALL ON SEQUENCE model.marks TO PUBLIC;
+
+-- How far the arrival floor is ahead of the clock. Every new arrival then lies before it, and only the safety rules find it.
+CREATE FUNCTION model.lead() RETURNS interval LANGUAGE sql STABLE
+AS $$ SELECT CASE pg_sequence_last_value('model.marks') WHEN 2 THEN interval '90 min' ELSE '0' END $$;
 
 CREATE OR REPLACE FUNCTION vtq._small_index_size() RETURNS bigint LANGUAGE sql
-AS $$ SELECT CASE pg_sequence_last_value('model.has_marks') WHEN 1 THEN 0 ELSE 1000000000::bigint END $$;
+AS $$ SELECT CASE pg_sequence_last_value('model.marks') WHEN 0 THEN 1000000000::bigint ELSE 0 END $$;
 
 CREATE OR REPLACE FUNCTION vtq._tolerated_dead_rows() RETURNS integer LANGUAGE sql
-AS $$ SELECT CASE pg_sequence_last_value('model.has_marks') WHEN 1 THEN -1000000000 ELSE 1000000000 END $$;
+AS $$ SELECT CASE pg_sequence_last_value('model.marks') WHEN 0 THEN 1000000000 ELSE -1000000000 END $$;
 
 DO $$
 DECLARE
@@ -61,6 +65,23 @@ BEGIN
         ($t$interval '20 ms' ELSE interval '1 s'$t$, $t$interval '0' ELSE interval '0'$t$),
         ('> entry_ct THEN', '>= entry_ct THEN'),
         ('audit_end - least(1000,', 'audit_end - least(0,'),
+        -- A mutation makes the functions outdated.
+        ('WHEN vtq._has_current_functions(queue) THEN gen_random', 'WHEN true THEN gen_random'),
+        ('bytes_per_second CONSTANT integer := 256 * 1024', 'bytes_per_second CONSTANT integer := 2000000000'),
+        ($t$arrives_at, '-infinity'), vtq._mark_limit(mark, is_fresh)$t$, $t$arrives_at, '-infinity'), model.lead() + vtq._mark_limit(mark, is_fresh)$t$),
+        ('mark.first_arrives_at < ', 'mark.first_arrives_at - model.lead() < '),
+        ('_first_arrival(queue, old, at', '_first_arrival(queue, old, model.lead() + at'),
+        ('AND at < mark.checked_at', 'AND at - model.lead() < mark.checked_at'),
+        ($t$'infinity', arrives_at)$t$, $t$'infinity', arrives_at - model.lead())$t$),
+        ('min(coalesce(c.arrives_at,', 'min(coalesce(c.arrives_at - model.lead(),'),
+        -- After a clock step, a new arrival or one of an exclusive key may wait for a later mark. The rules allow no such delay.
+        ('floor_id := vtq._mark_arrival_id(mark, is_fresh);', $t$floor_id := vtq._mark_arrival_id(mark, is_fresh);
+            IF model.lead() > '0' THEN SELECT * INTO floor_at, floor_id FROM vtq._exact_arrival_floor(mark.queue); END IF;$t$),
+        ('vtq._mark_arrives_at(mark, false) INTO lowest', $t$CASE
+            WHEN model.lead() > '0' THEN (vtq._exact_arrival_floor(mark.queue)).arrives_at ELSE vtq._mark_arrives_at(mark, false)
+        END INTO lowest$t$),
+        ('FILTER (WHERE vtq._is_group(c.lane))', $t$FILTER (WHERE vtq._is_group(c.lane) OR model.lead() > '0')$t$),
+        ('m.ready_at <= at THEN m.ready_at END', 'm.ready_at <= at + model.lead() THEN m.ready_at END'),
         -- No other session runs while vtq.batch_cancel sleeps.
         ('REVERSE 20..0', 'REVERSE 0..0')
     LOOP
@@ -249,7 +270,7 @@ SELECT s.batch_id, s.state, s.error, ARRAY[s.total, s.queued, s.succeeded, s.dea
 FROM vtq.batches() AS s;
 
 -- model.reset: removes everything that a history has stored, and gives both queues their original names and these options.
-CREATE FUNCTION model.reset(options jsonb, has_marks boolean, has_pgmq boolean) RETURNS void LANGUAGE plpgsql SET session_replication_role = replica
+CREATE FUNCTION model.reset(options jsonb, marks integer, has_pgmq boolean) RETURNS void LANGUAGE plpgsql SET session_replication_role = replica
 AS $$
 DECLARE
     relation record;
@@ -277,7 +298,7 @@ BEGIN
         DELETE FROM pgmq.a_q;
         DELETE FROM pgmq.a_other;
     END IF;
-    PERFORM setval('model.has_marks', has_marks::integer);
+    PERFORM setval('model.marks', marks);
     PERFORM setval('model.clock', 0), vtq.set_queue('q', options), vtq.set_queue('other', options);
 END;
 $$;

@@ -72,7 +72,7 @@ impl<'a> History<'a> {
     pub(super) async fn start(database: &'a mut Database, setup: &'a Setup) -> Self {
         let options = setup.options;
         let json = options_json(options, setup);
-        database.reset(&json, setup.has_marks, setup.has_pgmq).await;
+        database.reset(&json, setup.marks, setup.has_pgmq).await;
         Self {
             database,
             setup,

@@ -3,7 +3,7 @@
 use std::iter;
 
 use super::database::{Database, UNEXPECTED_ERROR};
-use super::generator::{FIRST_STEP_SEED, Feature, Generator, Kind};
+use super::generator::{BY_ID_SEED, FIRST_STEP_SEED, FLOORS_SEED, Feature, Generator, Kind};
 use super::{STEPS, search};
 
 struct Mutation {
@@ -56,13 +56,13 @@ const MUTATIONS: &[Mutation] = &[
     Mutation {
         rule: "removing a dead letter does not reorder a group that is running",
         replacements: &[(
-            "GET DIAGNOSTICS restarted_ct = ROW_COUNT;",
-            "GET DIAGNOSTICS restarted_ct = ROW_COUNT;
-            EXECUTE format('UPDATE vtq.%1$I AS m SET arrives_at = $2, lane_place = NULL WHERE m.msg_id IN (
+            "RETURN restarted_ct;",
+            "EXECUTE format('UPDATE vtq.%1$I AS m SET arrives_at = $2, lane_place = NULL WHERE m.msg_id IN (
                 SELECT DISTINCT ON (w.lane) w.msg_id FROM vtq.%1$I AS w JOIN vtq.%1$I AS h ON h.lane = w.lane
                 WHERE w.lane = ANY ($1) AND vtq._is_group(w.lane) AND vtq._is_waiting(w) AND vtq._is_head(h)
                 ORDER BY w.lane, w.lane_place, w.msg_id
-            )', queue) USING lanes, model.now();",
+            )', queue) USING lanes, model.now();
+            RETURN restarted_ct;",
         )],
         features: &[Feature::Groups],
         kinds: &[Kind::DeadLetter, Kind::Purge],
@@ -128,6 +128,121 @@ const MUTATIONS: &[Mutation] = &[
         kinds: &[Kind::CancelAll, Kind::Undo],
         inspects: false,
         seed: 9982,
+    },
+    Mutation {
+        rule: "the arrival floor is checked against the IDs of new messages",
+        replacements: &[("IF unchecked_at <= arrives_at THEN", "IF false THEN")],
+        features: &[],
+        kinds: &[],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "the next mark finds a new arrival before its floor",
+        replacements: &[("OR (c.arrives_at, c.msg_id) < ($7, $8)", "")],
+        features: &[],
+        kinds: &[],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "a mark checks the IDs of an open transaction again",
+        replacements: &[("IF NOT old.writers && writing.writers AND", "IF")],
+        features: &[Feature::Transactions],
+        kinds: &[],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "an undo or a redrive lowers the arrival floor",
+        replacements: &[("vtq._lower_arrival_floor(queue, min(e.arrives_at))", "1")],
+        features: &[],
+        kinds: &[Kind::CancelAll, Kind::Undo],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "a restarted lane lowers the arrival floor",
+        replacements: &[("after_ids;\n    PERFORM vtq._lower_arrival_floor(queue, first_at);", "after_ids;")],
+        features: &[],
+        kinds: &[Kind::DeadLetter, Kind::Purge],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "a blocked promotion lowers the arrival floor",
+        replacements: &[("IF blocked.ct > 0 THEN", "IF false THEN")],
+        features: &[],
+        kinds: &[Kind::CancelAll, Kind::Undo],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "vtq.run_now lowers the arrival floor",
+        replacements: &[("min(c.arrives_at) FILTER", "min(NULL::timestamptz) FILTER")],
+        features: &[Feature::Delays],
+        kinds: &[Kind::RunNow],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "a replacement with a shorter delay lowers the arrival floor",
+        replacements: &[("WHERE holder.arrives_at IS NOT NULL;", "WHERE false;")],
+        features: &[Feature::UniqueKeys, Feature::Replace, Feature::Delays],
+        kinds: &[],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "vtq.reschedule lowers the arrival floor",
+        replacements: &[(
+            "USING msg_id, due;\n    PERFORM vtq._lower_arrival_floor(queue, due);",
+            "USING msg_id, due;",
+        )],
+        features: &[Feature::Delays],
+        kinds: &[],
+        inspects: false,
+        seed: FLOORS_SEED + BY_ID_SEED,
+    },
+    Mutation {
+        rule: "a message that gives up its turn lowers the arrival floor",
+        replacements: &[("IF leaving.first_at IS NOT NULL THEN", "IF false THEN")],
+        features: &[Feature::Pgmq],
+        kinds: &[Kind::PgmqSetVt],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "a request is written while another session advances the mark",
+        replacements: &[("RETURN is_advancing OR", "RETURN")],
+        features: &[Feature::Transactions],
+        kinds: &[Kind::CancelAll, Kind::Undo],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "an admission lowers the floors of its lanes",
+        replacements: &[("', series, ids);", "', series, '{}');")],
+        features: &[],
+        kinds: &[],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "an admission lowers the floor of a head that it moves",
+        replacements: &[("', series, old_heads);", "', series, '{}');")],
+        features: &[Feature::Transactions],
+        kinds: &[Kind::CancelAll, Kind::Undo],
+        inspects: false,
+        seed: FLOORS_SEED,
+    },
+    Mutation {
+        rule: "an undo that moves a head discards the floors of the lanes",
+        replacements: &[("IF has_lowered THEN", "IF false THEN")],
+        features: &[],
+        kinds: &[Kind::DeadLetter, Kind::Redrive, Kind::SetPausing],
+        inspects: false,
+        seed: FLOORS_SEED,
     },
     Mutation {
         rule: "a prefetch ends with a last attempt",
@@ -253,7 +368,9 @@ async fn the_model_detects_each_broken_rule() {
             let (generator, setup) = Generator::new(*seed);
             generator.concentrates_on(features, kinds) && setup.inspects == *inspects
         };
-        for seed in iter::once(*seed).chain((seed & FIRST_STEP_SEED..).filter(is_suitable).take(MAX_SEEDS)) {
+        for seed in iter::once(*seed).chain(
+            (seed & (FIRST_STEP_SEED | BY_ID_SEED | FLOORS_SEED)..).filter(is_suitable).take(MAX_SEEDS),
+        ) {
             if let Err(failure) = search::run(&mut database, seed, STEPS).await {
                 found = Some((seed, failure));
                 break;

@@ -26,6 +26,8 @@ mod fail_many;
 #[cfg(feature = "all-tests")]
 mod family_page;
 #[cfg(feature = "all-tests")]
+mod floors;
+#[cfg(feature = "all-tests")]
 mod front;
 #[cfg(feature = "all-tests")]
 mod interrupt;

@@ -14,6 +14,7 @@ mod batches;
 mod bulk;
 #[cfg(feature = "all-tests")]
 mod causes;
+mod clock_steps;
 #[cfg(feature = "all-tests")]
 mod combined;
 mod compact;

@@ -1,18 +1,15 @@
--- vtq."_QUEUE.due_lanes": lanes with due arrivals, in the order in which an admission takes them.
+-- vtq."_QUEUE.due_lanes_from": lanes with due arrivals, in the order in which an admission takes them.
+--   floor_at, floor_id   the arrival floor: see sql/core/floors.sql
 --   at       the current time
 --   returns  up to max_lanes + max_oldest lanes, with duplicates
 --   writes   vtq._cursor
 --   index    _QUEUE_arrivals, _QUEUE_arriving, _QUEUE_lanes, _QUEUE_line, primary key
 -- Usually the oldest arrivals name all such lanes. A backlog may hide others, so then the lanes also take turns by name.
-CREATE FUNCTION vtq."_QUEUE.due_lanes"(at timestamptz)
+-- It has the planner settings of its caller, admit_from.
+CREATE FUNCTION vtq."_QUEUE.due_lanes_from"(floor_at timestamptz, floor_id bigint, at timestamptz)
 RETURNS text[]
 LANGUAGE plpgsql
 SET search_path = pg_catalog
-SET plan_cache_mode = force_generic_plan
-SET enable_seqscan = off
-SET enable_bitmapscan = off
-SET enable_sort = off
-SET jit = off
 AS $body$
 #variable_conflict use_variable
 DECLARE
@@ -30,6 +27,9 @@ DECLARE
     max_passed CONSTANT integer := 250;
     oldest text[];
     lanes text[];
+    first_lanes text[];
+    after_places bigint[];
+    after_ids bigint[];
     -- The cursor has a message of the lane at which the walk continues, because other queues' workers may not see its key.
     place bigint;
     first_lane text;
@@ -40,7 +40,7 @@ DECLARE
 BEGIN
     oldest := ARRAY(
         SELECT m.lane FROM vtq."QUEUE" AS m
-        WHERE vtq._is_arriving(m) AND m.arrives_at <= at
+        WHERE vtq._arrives_from(m, floor_at, floor_id) AND m.arrives_at <= at
         ORDER BY m.arrives_at, m.msg_id
         LIMIT max_oldest
     );
@@ -56,7 +56,7 @@ BEGIN
             SELECT DISTINCT s.lane
             FROM (
                 SELECT m.lane, m.arrives_at FROM vtq."QUEUE" AS m
-                WHERE m.priority = l.priority
+                WHERE m.priority = l.priority AND vtq._awaits_turn(m) AND m.msg_id >= coalesce(floor_id, 0)
                 ORDER BY m.ready_at DESC, m.msg_id DESC
                 LIMIT newest_per_priority
             ) AS s
@@ -65,11 +65,15 @@ BEGIN
         LIMIT max_newest
     );
     -- The oldest lanes that have nothing to run. With ascending keys, the walk may follow the new ones without wrapping.
+    first_lanes := ARRAY(SELECT u.lane FROM unnest(oldest) WITH ORDINALITY AS u (lane, n) GROUP BY u.lane ORDER BY min(u.n) LIMIT max_idle);
+    IF floor_at > '-infinity' THEN
+        SELECT s.after_places, s.after_ids INTO after_places, after_ids FROM vtq."_QUEUE.lane_starts"(first_lanes) AS s;
+    END IF;
     lanes := lanes || ARRAY(
         SELECT o.lane
-        FROM (SELECT u.lane FROM unnest(oldest) WITH ORDINALITY AS u (lane, n) GROUP BY u.lane ORDER BY min(u.n) LIMIT max_idle) AS o
+        FROM unnest(first_lanes, after_places, after_ids) AS o (lane, after_place, after_id)
         WHERE o.lane <> ALL (lanes) AND (
-            SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.lane = o.lane AND vtq._is_admitted(m)
+            SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.lane = o.lane AND vtq._is_admitted_after(m, o.after_place, o.after_id)
             ORDER BY vtq._lane_position(m) DESC, m.msg_id DESC LIMIT 1
         ) IS NULL
     );
@@ -85,7 +89,7 @@ BEGIN
         LIMIT 1;
     END IF;
     SELECT m.lane, m.msg_id, m.arrives_at <= at INTO next_lane, next_id, is_due FROM vtq."QUEUE" AS m
-    WHERE vtq._is_arriving(m) AND m.lane >= first_lane
+    WHERE vtq._arrives_from(m, floor_at, floor_id) AND m.lane >= first_lane
     ORDER BY m.lane, m.arrives_at
     LIMIT 1;
     FOR step IN 1..max_steps LOOP
@@ -97,7 +101,7 @@ BEGIN
         has_wrapped := has_wrapped OR next_lane IS NULL;
         -- A lane's first entry is its earliest.
         SELECT m.lane, m.msg_id, m.arrives_at <= at INTO next_lane, next_id, is_due FROM vtq."QUEUE" AS m
-        WHERE vtq._is_arriving(m) AND m.lane > coalesce(next_lane, '')
+        WHERE vtq._arrives_from(m, floor_at, floor_id) AND m.lane > coalesce(next_lane, '')
         ORDER BY m.lane, m.arrives_at
         LIMIT 1;
         CONTINUE WHEN is_due IS NOT FALSE;
@@ -106,7 +110,7 @@ BEGIN
         FROM (
             SELECT m.lane, m.msg_id, m.arrives_at, row_number() OVER (ORDER BY m.lane, m.arrives_at ROWS UNBOUNDED PRECEDING) AS n
             FROM vtq."QUEUE" AS m
-            WHERE vtq._is_arriving(m) AND m.lane > next_lane
+            WHERE vtq._arrives_from(m, floor_at, floor_id) AND m.lane > next_lane
             ORDER BY m.lane, m.arrives_at
             LIMIT max_passed
         ) AS e
