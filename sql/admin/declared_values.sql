@@ -18,7 +18,7 @@ AS $$
         FROM jsonb_array_elements(manifest -> 'queues') AS q
         UNION ALL
         SELECT 'option', q ->> 'name', o.key, jsonb_build_object(o.key, o.value)
-        FROM jsonb_array_elements(manifest -> 'queues') AS q, jsonb_each(nullif(q -> 'options', 'null')) AS o
+        FROM jsonb_array_elements(manifest -> 'queues') AS q, jsonb_each(vtq._shown_options(nullif(q -> 'options', 'null'))) AS o
         UNION ALL
         SELECT 'subscription', s.queue, vtq._subscription_name(s), vtq._delivery_value(s)
         FROM jsonb_populate_recordset(NULL::vtq._subscription, manifest -> 'subscriptions') AS s

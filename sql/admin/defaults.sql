@@ -69,7 +69,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     SELECT s.option, s.value, s.source
-    FROM vtq._with_sources(vtq.queue_options($1), (SELECT q.options FROM vtq._queue AS q WHERE q.queue = $1)) AS s
+    FROM vtq._with_sources(vtq._shown_options(vtq.queue_options($1)), (SELECT q.options FROM vtq._queue AS q WHERE q.queue = $1)) AS s
 $$;
 
 COMMENT ON FUNCTION vtq.settings(text)

@@ -2,7 +2,7 @@
 
 -- vtq.queue_options: the effective options of a queue.
 --   queue    queue name
---   returns  every option, with its default if the queue does not set it
+--   returns  every option, with its default if the queue does not set it. A range of priorities is a list here
 --   raises   VT001
 CREATE OR REPLACE FUNCTION vtq.queue_options(queue text)
 RETURNS jsonb
@@ -147,7 +147,7 @@ BEGIN
     )
     VALUES (
         _apply_options.queue,
-        _apply_options.options,
+        vtq._shown_options(_apply_options.options),
         vtq._seconds('visibility_timeout', resolved -> 'visibility_timeout', '0', forever),
         (resolved ->> 'max_attempts')::numeric::smallint,
         resolved -> 'backoff',
@@ -257,8 +257,8 @@ BEGIN
             THEN format('%s is %s, but must be true or false', not_boolean, resolved -> not_boolean)
         WHEN coalesce(lower(resolved ->> 'visibility_timeout'), 'none') = 'none'
             THEN format('visibility_timeout is %s, but must be a duration', resolved -> 'visibility_timeout')
-        WHEN NOT vtq._are_priorities(resolved -> 'priorities')
-            THEN format('priorities is %s, but must list 1 to 16 different whole numbers from -32768 to 32767, in delivery order', resolved -> 'priorities')
+        WHEN vtq._listed_priorities(resolved -> 'priorities') IS NULL
+            THEN format('priorities is %s, but must list 1 to 16 different whole numbers from -32768 to 32767, in delivery order, or be a range of up to 256, such as "100..-100"', resolved -> 'priorities')
     END;
     IF broken IS NOT NULL THEN
         RAISE EXCEPTION 'option %', broken USING ERRCODE = '22023';
@@ -271,22 +271,20 @@ BEGIN
         vtq._seconds(r, resolved -> r, interval '1 second', interval '36500 days')
     FROM unnest(ARRAY['archive_retention', 'attempts_retention', 'dlq_retention']) AS r;
     RETURN resolved || jsonb_build_object(
-        'backoff', vtq._check_backoff(defaults -> 'backoff', resolved -> 'backoff')
+        'backoff', vtq._check_backoff(defaults -> 'backoff', resolved -> 'backoff'),
+        'priorities', vtq._listed_priorities(resolved -> 'priorities')
     );
 END;
 $$;
 
--- vtq._are_priorities: whether a JSON value lists the priority levels of a queue.
---   value    the JSON value
---   returns  true for an array of 1 to 16 different smallints
-CREATE OR REPLACE FUNCTION vtq._are_priorities(value jsonb)
-RETURNS boolean
+-- vtq._shown_options: options with a long list of priorities as a range.
+CREATE OR REPLACE FUNCTION vtq._shown_options(options jsonb)
+RETURNS jsonb
 LANGUAGE sql
 IMMUTABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT count(*) BETWEEN 1 AND 16 AND count(DISTINCT priority) = count(*) AND bool_and(vtq._is_integer(priority, -32768, 32767))
-    FROM jsonb_array_elements(CASE WHEN jsonb_typeof(value) = 'array' THEN value ELSE '[]' END) AS priority
+    SELECT CASE WHEN $1 ? 'priorities' THEN jsonb_set($1, '{priorities}', vtq._shown_priorities($1 -> 'priorities')) ELSE $1 END
 $$;
 
 -- vtq._is_rate: whether an option is a rate: null, or {"limit", "interval"}.

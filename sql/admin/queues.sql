@@ -46,9 +46,9 @@ BEGIN
         PERFORM vtq._continue_ids(queue);
     ELSE
         -- Repeating the same call is fine, but an option that differs must not be silently ignored.
-        SELECT format('%s is %s, but %s was requested', o.key, vtq.queue_options(queue) -> o.key, o.value)
+        SELECT format('%s is %s, but %s was requested', o.key, vtq._shown_options(vtq.queue_options(queue)) -> o.key, o.value)
         INTO different
-        FROM jsonb_each(options) AS o
+        FROM jsonb_each(vtq._shown_options(options)) AS o
         WHERE CASE
             -- 90 and "90 s" are the same duration.
             WHEN o.key ~ '(timeout|retention|aging)$' THEN
@@ -62,7 +62,7 @@ BEGIN
         IF FOUND THEN
             RAISE EXCEPTION 'queue "%" already exists with different options: %', queue, different
                 USING ERRCODE = 'VT002', SCHEMA = 'vtq', TABLE = queue,
-                    HINT = format('Change it: SELECT vtq.set_queue(%L, %L);', queue, options);
+                    HINT = format('Change it: SELECT vtq.set_queue(%L, %L);', queue, vtq._shown_options(options));
         END IF;
     END IF;
     RETURN is_new;

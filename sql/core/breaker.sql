@@ -46,7 +46,7 @@ BEGIN
                 ORDER BY m.ready_at, m.msg_id LIMIT 1
             ) AS first
         )
-    $sql$, queue) INTO has_messages USING setting.priorities, at + horizon;
+    $sql$, queue) INTO has_messages USING vtq._levels_in_use(queue, setting.priorities), at + horizon;
     SELECT p.after_ready_at, p.after_msg_id INTO after_ready_at, after_msg_id
     FROM vtq._probe_position(queue, is_newest) AS p;
     UPDATE vtq._worker AS w
@@ -167,7 +167,7 @@ BEGIN
         ORDER BY l.position
         LIMIT 1
     $sql$, queue, vtq._has_isolation_sql_v2(queue, skipped_isolations, has_extra_processes))
-    USING setting.priorities, at, setting.max_attempts::integer, at - age, qty;
+    USING vtq._levels_in_use(queue, setting.priorities), at, setting.max_attempts::integer, at - age, qty;
 END;
 $$;
 

@@ -120,6 +120,7 @@ DECLARE
     at timestamptz := clock_timestamp();
     setting vtq._queue := vtq._setting(queue);
     floor_at timestamptz := vtq._arrival_floor(queue);
+    levels smallint[] := setting.priorities;
     level smallint;
     scan_ct bigint;
     front record;
@@ -129,7 +130,11 @@ BEGIN
     ready_ct := 0;
     -- With floors, the search for waiting messages would scan all dead rows, so some are assumed.
     is_blocked := floor_at > '-infinity';
-    FOREACH level IN ARRAY setting.priorities LOOP
+    IF cardinality(levels) > vtq._max_listed_priorities() THEN
+        -- The search of a level also finds the arrivals, so one level always remains.
+        levels := coalesce(nullif(vtq._levels_in_use(queue, levels), '{}'), levels[:1]);
+    END IF;
+    FOREACH level IN ARRAY levels LOOP
         scan_ct := 1000;
         LOOP
             EXECUTE format($sql$

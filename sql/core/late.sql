@@ -341,7 +341,7 @@ BEGIN
         UPDATE vtq.%1$I AS m
         SET vt = $2 + interval '10 s'
         WHERE m.ctid = ANY (ARRAY(SELECT l.tid FROM locked AS l))
-    $sql$, queue) USING setting.priorities, at, setting.expires_within, away, holder;
+    $sql$, queue) USING vtq._levels_in_use(queue, setting.priorities), at, setting.expires_within, away, holder;
     GET DIAGNOSTICS renewed = ROW_COUNT;
     RETURN renewed;
 END;

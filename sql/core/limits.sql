@@ -179,7 +179,7 @@ BEGIN
                 ORDER BY m.ready_at, m.msg_id LIMIT 10000
             ) AS f
             WHERE f.is_leased
-        $sql$, queue) INTO known_ids USING priorities, at, queue, known_ids;
+        $sql$, queue) INTO known_ids USING vtq._levels_in_use(queue, priorities), at, queue, known_ids;
     END IF;
     -- The subquery hides the array from the planner, which would estimate each element.
     EXECUTE format($sql$

@@ -295,19 +295,18 @@ SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET jit = off
 AS $$
-DECLARE
-    level smallint;
-    first record;
 BEGIN
-    FOREACH level IN ARRAY priorities LOOP
-        EXECUTE format($sql$
+    EXECUTE format($sql$
+        SELECT array_agg(coalesce(f.ready_at, 'infinity') ORDER BY l.n), array_agg(f.msg_id ORDER BY l.n)
+        FROM unnest($1, $3, $4) WITH ORDINALITY AS l (priority, ready_at, msg_id, n)
+        LEFT JOIN LATERAL (
             SELECT m.ready_at, m.msg_id FROM vtq.%I AS m
-            WHERE m.priority = $1 AND m.ready_at <= $2 AND (m.ready_at, m.msg_id) > ($3, $4)
+            WHERE m.priority = l.priority AND m.ready_at <= $2 AND (m.ready_at, m.msg_id) > (l.ready_at, l.msg_id)
             ORDER BY m.ready_at, m.msg_id LIMIT 1
-        $sql$, queue) INTO first USING level, at, vtq._mark_ready_at(mark, level, false), vtq._mark_msg_id(mark, level, false);
-        ready_ats := ready_ats || coalesce(first.ready_at, 'infinity');
-        msg_ids := msg_ids || first.msg_id;
-    END LOOP;
+        ) AS f ON true
+    $sql$, queue) INTO ready_ats, msg_ids
+    USING priorities, at, ARRAY(SELECT vtq._mark_ready_at(mark, p, false) FROM unnest(priorities) AS p),
+        ARRAY(SELECT vtq._mark_msg_id(mark, p, false) FROM unnest(priorities) AS p);
 END;
 $$;
 

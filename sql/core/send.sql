@@ -251,7 +251,7 @@ BEGIN
     END IF;
 
     IF priority <> ALL (priorities) THEN
-        RAISE EXCEPTION 'priority % is not a level of queue "%", which has %', priority, queue, priorities USING ERRCODE = '22023';
+        PERFORM vtq._reject_priority(queue, priority, priorities);
     END IF;
     level := coalesce(priority, vtq._default_priority(priorities));
 

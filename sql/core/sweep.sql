@@ -66,7 +66,7 @@ BEGIN
         started := clock_timestamp();
     END IF;
 
-    FOREACH current_priority IN ARRAY setting.priorities LOOP
+    FOREACH current_priority IN ARRAY vtq._levels_in_use(queue, setting.priorities) LOOP
         EXIT WHEN remaining <= 0;
         EXECUTE format($sql$
             WITH front AS MATERIALIZED (

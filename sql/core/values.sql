@@ -39,7 +39,7 @@ CREATE OR REPLACE FUNCTION vtq._is_integer(value jsonb, lowest numeric, highest 
 RETURNS boolean
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     -- In an AND, the cast may run before the check. In a CASE it runs after it.
     SELECT CASE WHEN vtq._number_violation(value, lowest, highest) IS NULL THEN (value #>> '{}')::numeric % 1 = 0 ELSE false END

@@ -316,7 +316,7 @@ BEGIN
             ORDER BY m.ready_at, m.msg_id
             LIMIT 1000
         ) AS f
-    $sql$, queue) INTO has_lease, has_row_lock USING setting.priorities, at;
+    $sql$, queue) INTO has_lease, has_row_lock USING vtq._levels_in_use(queue, setting.priorities), at;
     IF has_lease THEN
         RETURN true;
     END IF;

@@ -73,7 +73,7 @@ BEGIN
                 ORDER BY m.ready_at, m.msg_id
                 LIMIT 1
             ) AS f
-        $sql$, queue) INTO oldest_ready_age USING setting.priorities, at, setting.max_attempts::integer;
+        $sql$, queue) INTO oldest_ready_age USING vtq._levels_in_use(queue, setting.priorities), at, setting.max_attempts::integer;
         oldest_ready_age := greatest(oldest_ready_age, at - keyed.oldest);
     END IF;
     dead_counts := vtq._count_dead(queue, exact);

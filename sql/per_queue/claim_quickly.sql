@@ -82,9 +82,10 @@ BEGIN
             started := clock_timestamp();
         END IF;
     END IF;
-    IF is_plain AND cardinality(setting.priorities) > 1 AND setting.aging IS NOT NULL THEN
-        -- Aged messages change the order of the priorities.
-        is_plain := vtq."_QUEUE.aged"(setting.priorities, setting.aging, after_ready_at, after_msg_id, started) = '{}';
+    IF is_plain AND cardinality(setting.priorities) > 1 THEN
+        -- Only the read skips the unused levels of a range. Aged messages change the order of the priorities.
+        is_plain := cardinality(setting.priorities) <= vtq._max_listed_priorities()
+            AND (setting.aging IS NULL OR vtq."_QUEUE.aged"(setting.priorities, setting.aging, after_ready_at, after_msg_id, started) = '{}');
     END IF;
 
     is_locking := NOT setting.is_alone;

@@ -23,12 +23,15 @@ DECLARE
     waiting record;
     first_lane text;
     scanned record;
-    left_ct integer := qty;
-    stalled text[] := '{}';
+    left_ct integer;
+    stalled text[];
     lanes text[];
     filled_ct integer;
 BEGIN
     SELECT q.priorities, q.exclusive_limit INTO setting FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
+    IF cardinality(setting.priorities) > vtq._max_listed_priorities() THEN
+        setting.priorities := (vtq."_QUEUE.levels"(setting.priorities, NULL, NULL, 'infinity')).levels;
+    END IF;
     SELECT l.priority, o.msg_id AS oldest, n.msg_id AS newest INTO waiting
     FROM unnest(setting.priorities) AS l (priority)
     CROSS JOIN LATERAL (
@@ -51,6 +54,8 @@ BEGIN
         AND m.msg_id >= (SELECT waiting.oldest + floor(random() * (waiting.newest - waiting.oldest + 1))::bigint)
     ORDER BY m.ready_at, m.msg_id
     LIMIT 1;
+    left_ct := qty;
+    stalled := '{}';
     -- The first pass walks from first_lane to the last lane, the second from the start up to first_lane.
     FOR pass IN 1..2 LOOP
         WITH RECURSIVE walk AS (

@@ -7,7 +7,7 @@
 --            are null if the batch is right, and empty if the group has to wait for another session
 --   index    _QUEUE_arriving
 -- Arrivals are picked in order of time. After the clock was set back, a message that was sent earlier has a later time.
--- It has the planner settings of its caller, admit_from.
+-- It has the other planner settings of its caller, admit_from.
 CREATE FUNCTION vtq."_QUEUE.sent_earlier"(
     lane text, picked_ids bigint[], next_at timestamptz, next_id bigint, last_place bigint, at timestamptz,
     OUT ids bigint[], OUT positions bigint[], OUT are_returning boolean[], OUT are_undelayed boolean[]
@@ -15,6 +15,7 @@ CREATE FUNCTION vtq."_QUEUE.sent_earlier"(
 RETURNS record
 LANGUAGE plpgsql
 SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
 AS $body$
 #variable_conflict use_variable
 DECLARE

@@ -318,3 +318,29 @@ async fn index_build_behind_a_pooler_outlasts_the_limits_of_the_role() {
         sessions.push(session);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_behind_a_pooler_follows_a_range_of_priorities() {
+    let stage = Stage::new("range of priorities", short_lease(5).priorities((-100..=100).rev())).await;
+    let pooler = Pooler::start(&stage.cluster, "transaction", 3).await;
+    let send = "SELECT vtq.send('q', '1', priority => n * 37 % 201 - 100) FROM generate_series(1, 402) AS n";
+    stage.client().await.batch_execute(send).await.unwrap();
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let handler = vtq::handler_fn({
+        let seen = seen.clone();
+        move |message: Message, _: Context| {
+            seen.lock().unwrap().push(message.priority);
+            async {}
+        }
+    });
+    let vtq = Vtq::connect(&pooler.url()).await.unwrap();
+    let worker = Worker::builder(&vtq)
+        .capsule(Capsule::new(["q"], handler).concurrency(1))
+        .wake_up(WakeUp::Poll)
+        .once();
+
+    worker.build().unwrap().run(std::future::pending()).await.unwrap();
+
+    let expected: Vec<i16> = (-100..=100).rev().flat_map(|priority| [priority; 2]).collect();
+    assert_eq!(*seen.lock().unwrap(), expected);
+}

@@ -86,7 +86,8 @@ export interface QueueOptions {
   backoff?: Backoff;
   timeout?: Duration | null;
   circuitBreaker?: boolean;
-  priorities?: readonly number[];
+  /** The levels in delivery order: up to 16 numbers, or a range of up to 256 such as `'100..-100'`. */
+  priorities?: readonly number[] | `${number}..${number}`;
   aging?: Duration | null;
   exclusiveLimit?: number;
   groupOnDead?: 'continue' | 'pause';

@@ -23,7 +23,11 @@ const OPTIONS: &[[&str; 3]] = &[
         "boolean",
         "Whether workers use the [circuit breaker](retries.md#circuit-breaker) for this queue.",
     ],
-    ["priorities", "1 to 16 distinct smallints", "The priority levels, most urgent first."],
+    [
+        "priorities",
+        "1 to 16 distinct smallints, or a range of up to 256",
+        "The priority levels, most urgent first.",
+    ],
     [
         "aging",
         "1 ms to 36,500 days, or null",

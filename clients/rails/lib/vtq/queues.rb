@@ -5,6 +5,8 @@ module Vtq
   module Queues
     # The levels of a new queue. As in Active Job, a smaller number runs first.
     PRIORITIES = [-10, -1, 0, 1, 2, 3, 4, 5, 10, 20, 30, 50, 100].freeze
+    # More levels are always a range.
+    MAX_LISTED = 16
     VALID_NAME = /\A[a-z0-9][a-z0-9_-]{0,46}(?<!_dlq|_archive|_attempts)\z/
     CHECKSUM = /--\h{12}\z/
     STEM_LENGTH = 33
@@ -66,7 +68,7 @@ module Vtq
         return if priority == level || !@rounded.add?(queue)
 
         ActiveJob::Base.logger&.warn("vtq: the queue #{queue} rounds priority #{priority} to #{level}. To keep " \
-                                     "your priorities, list up to 16 in: vtq queue set #{queue} --priorities=...")
+                                     "exact priorities, declare a range: vtq queue set #{queue} --priorities=-100..100")
       end
 
       # @return [Integer] the level that is closest to the priority
@@ -74,7 +76,8 @@ module Vtq
         return priority if levels == [priority]
         return levels.min_by { |level| (level - priority).abs } if levels.many? && levels == levels.sort
 
-        raise Error, "priority #{priority} cannot be used in the queue #{queue}, whose priorities are #{levels}: " \
+        shown = levels.size > MAX_LISTED ? "#{levels.first}..#{levels.last}" : levels
+        raise Error, "priority #{priority} cannot be used in the queue #{queue}, whose priorities are #{shown}: " \
                      "give it ascending levels, as with: vtq queue set #{queue} --priorities=#{PRIORITIES.join(',')}"
       end
     end

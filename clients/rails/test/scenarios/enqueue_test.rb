@@ -75,6 +75,13 @@ class EnqueueTest < Scenario
     assert_equal [0, 3], column("SELECT priority FROM vtq.#{queue} ORDER BY msg_id")
   end
 
+  def test_a_range_keeps_exact_priorities
+    create_queue(priorities: "-100..100")
+    [15, -7, 200].each { |priority| NoteJob.set(priority:).perform_later }
+
+    assert_equal [15, -7, 100], column("SELECT priority FROM vtq.#{queue} ORDER BY msg_id")
+  end
+
   def test_rounded_priorities_give_one_warning
     log = StringIO.new
     ActiveJob::Base.with(logger: Logger.new(log)) do

@@ -131,9 +131,9 @@ pub(crate) struct OptionArgs {
     pub(crate) on_ack: Option<OnAck>,
     /// Priority levels, in delivery order [default: 0]
     ///
-    /// 1 to 16 distinct integers, such as 10,0. A message with any other priority is rejected.
-    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = Item(whole(i16::MIN, i16::MAX)), allow_hyphen_values = true)]
-    pub(crate) priorities: Option<Vec<i16>>,
+    /// 1 to 16 distinct integers, such as 10,0, or a range of up to 256, such as 100..-100. A message with any other priority is rejected.
+    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = Item(priority), allow_hyphen_values = true)]
+    pub(crate) priorities: Option<Vec<serde_json::Value>>,
     /// Maximum concurrent messages per exclusive key [default: 1]
     #[arg(long, value_name = "N", value_parser = whole(1_u32, 10_000), help_heading = "Limits")]
     pub(crate) exclusive_limit: Option<u32>,
@@ -330,4 +330,9 @@ pub(crate) struct ResumeArgs {
     /// With --all, resume only the queues that were paused with this reason
     #[arg(long, value_name = "TEXT", requires = "all")]
     pub(crate) reason: Option<String>,
+}
+
+/// Parses an item of `--priorities`. A range stays text, which the database checks.
+fn priority(text: &str) -> Result<serde_json::Value, String> {
+    if text.contains("..") { Ok(text.into()) } else { whole(i16::MIN, i16::MAX)(text).map(Into::into) }
 }

@@ -25,6 +25,21 @@ async fn lists_accept_spaces() {
     assert_eq!((&unset["priorities"], &unset["max_attempts"]), (&json!([0]), &json!(5)));
 }
 
+#[tokio::test]
+async fn priorities_can_be_a_range() {
+    let cli = Cli::with_queues(&["a"]).await;
+
+    for (flags, first) in [(["--priorities", "-100..100"], -100), (["-o", "priorities=100..-100"], 100)] {
+        let levels = &options_after(&cli, &flags)["priorities"];
+        assert_eq!((&levels[0], levels.as_array().unwrap().len()), (&json!(first), 201));
+    }
+    for command in [&["queue", "list"][..], &["queue", "show", "a"]] {
+        assert!(cli.run(command).stdout.contains("100..-100"), "{command:?}");
+    }
+    let mixed = cli.run(&["queue", "set", "a", "--priorities", "200,100..0"]);
+    assert!(mixed.stderr.contains("give either a list or one range"), "{}", mixed.stderr);
+}
+
 /// The error comes from the last flag, so the lists before it were accepted.
 #[test]
 fn lists_of_the_web_server_accept_spaces() {

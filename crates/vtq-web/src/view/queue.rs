@@ -226,6 +226,8 @@ fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Ma
 fn setting(name: &str, value: &Value) -> String {
     let is_duration =
         ["timeout", "retention", "aging", "interval", "every"].iter().any(|end| name.ends_with(end));
+    let listed =
+        |items: &[Value]| items.iter().map(|item| setting(name, item)).collect::<Vec<_>>().join(", ");
     match value {
         _ if name == "backoff" => match value.get("jitter") {
             Some(jitter) => format!("{}, jitter {}", backoff(Some(value)), setting("jitter", jitter)),
@@ -235,7 +237,10 @@ fn setting(name: &str, value: &Value) -> String {
         Value::Null => "none".to_owned(),
         Value::String(text) => text.clone(),
         Value::Number(seconds) if is_duration => format!("{seconds} s"),
-        Value::Array(items) => items.iter().map(|item| setting(name, item)).collect::<Vec<_>>().join(", "),
+        Value::Array(levels) if name == "priorities" => {
+            vtq::QueueOptions::priority_range(levels).unwrap_or_else(|| listed(levels))
+        }
+        Value::Array(items) => listed(items),
         Value::Object(_) if name.ends_with("rate") => {
             format!("{} per {}", value["limit"], setting("interval", &value["interval"]))
         }

@@ -61,6 +61,14 @@ impl QueueOptions {
     #[doc(hidden)]
     pub const NOTICES: [&'static str; 2] = ["on_dead", "on_redrive"];
 
+    /// Formats a long list of priorities as the range that it is, like `vtq.settings`. For the CLI and the web UI.
+    #[doc(hidden)]
+    pub fn priority_range(priorities: &[Value]) -> Option<String> {
+        const MAX_LISTED: usize = 16;
+        let (first, last) = (priorities.first()?, priorities.last()?);
+        (priorities.len() > MAX_LISTED).then(|| format!("{first}..{last}"))
+    }
+
     /// Creates an empty set of options.
     pub fn new() -> Self {
         Self::default()
@@ -111,7 +119,8 @@ impl QueueOptions {
         self.with("dlq_retention", duration.into().map(|duration| duration.as_secs_f64()))
     }
 
-    /// Sets the priority levels, in delivery order. Default: only 0.
+    /// Sets the priority levels, in delivery order: up to 16 numbers, or a range of up to 256 such as `(-100..=100).rev()`.
+    /// Default: only 0.
     pub fn priorities(self, priorities: impl IntoIterator<Item = i16>) -> Self {
         self.with("priorities", priorities.into_iter().collect::<Vec<_>>())
     }

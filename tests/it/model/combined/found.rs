@@ -14,6 +14,7 @@ async fn run(steps: &[Step]) {
         uses_roles: true,
         inspects: false,
         marks: Marks::None,
+        has_range: false,
         is_limited: false,
         has_members: true,
         has_results: false,

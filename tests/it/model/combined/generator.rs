@@ -44,6 +44,9 @@ pub(super) const MANY_KEYS_SEED: u64 = 1 << 45;
 /// Added to any other seed, this gives the history groups and low-water marks. Two of three have [`Marks::AheadOfClock`].
 pub(super) const FLOORS_SEED: u64 = 1 << 46;
 
+/// Added to any other seed, this gives the queues a range of priorities, over which the messages are spread.
+pub(super) const RANGE_SEED: u64 = 1 << 47;
+
 /// Above this many messages, a history sends no more.
 const MAX_MESSAGES: usize = 8;
 
@@ -184,6 +187,8 @@ pub(super) struct Setup {
     /// Whether the invariants include the inspection functions.
     pub(super) inspects: bool,
     pub(super) marks: Marks,
+    /// Whether the queues have a range of priorities.
+    pub(super) has_range: bool,
     /// Whether the queues have a `max_in_flight`. It is never reached.
     pub(super) is_limited: bool,
     /// Whether the history has batches. `Feature::Batches` is about sending several messages in one call.
@@ -221,6 +226,7 @@ impl Generator {
         let (has_calls_by_id, seed) = (seed & BY_ID_SEED != 0, seed & !BY_ID_SEED);
         let (has_many_keys, seed) = (seed & MANY_KEYS_SEED != 0, seed & !MANY_KEYS_SEED);
         let (has_floors, seed) = (seed & FLOORS_SEED != 0, seed & !FLOORS_SEED);
+        let (has_range, seed) = (seed & RANGE_SEED != 0, seed & !RANGE_SEED);
         let administers = seed >= FIRST_ADMIN_SEED;
         let has_steps = seed >= FIRST_STEP_SEED;
         let is_quick = seed >= FIRST_QUICK_SEED && !seed.is_multiple_of(8);
@@ -285,6 +291,7 @@ impl Generator {
                 (true, _, _) | (_, _, 2) => Marks::Current,
                 _ => Marks::None,
             },
+            has_range,
             is_limited: seed % 10 == 3,
             has_members: if administers {
                 rng.random_bool(if has_steps { 0.8 } else { 0.6 })

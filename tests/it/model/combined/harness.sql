@@ -166,6 +166,17 @@ BEGIN
 END;
 $$;
 
+-- Spreads the messages of a queue with a range of priorities over its levels.
+CREATE FUNCTION model.prioritize() RETURNS trigger LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF (SELECT cardinality(q.priorities) > 1 FROM vtq._queue AS q WHERE q.queue = TG_TABLE_NAME) THEN
+        NEW.priority := (NEW.message -> 'n')::bigint * 37 % 201 - 100;
+    END IF;
+    RETURN NEW;
+END;
+$$;
+
 CREATE ROLE send_unique;
 CREATE ROLE work;
 CREATE ROLE operate;
@@ -201,6 +212,7 @@ BEGIN
     PERFORM vtq.subscribe(queue, format('#.%s.#', label)), vtq.subscribe(queue, format('*.%s.*', label));
     EXECUTE format(
         'CREATE TRIGGER renumber BEFORE INSERT ON vtq.%1$I FOR EACH ROW WHEN (NEW.headers ?| %2$L) EXECUTE FUNCTION model.renumber(%3$L);
+        CREATE TRIGGER prioritize BEFORE INSERT ON vtq.%1$I FOR EACH ROW EXECUTE FUNCTION model.prioritize();
         CREATE TRIGGER log_truncate AFTER TRUNCATE ON vtq.%1$I EXECUTE FUNCTION model.log_change(%3$L)',
         queue, '{vtq_topic,vtq_resent_from}', label
     );

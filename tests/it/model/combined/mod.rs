@@ -33,6 +33,7 @@ const STEP_SEEDS: u64 = 20;
 const BY_ID_SEEDS: u64 = 8;
 const MANY_KEYS_SEEDS: u64 = 2;
 const FLOORS_SEEDS: u64 = 12;
+const RANGE_SEEDS: u64 = 10;
 const RESTORE_SEEDS: u64 = 2;
 const STEPS: usize = 80;
 
@@ -110,6 +111,11 @@ async fn histories_with_more_keys_than_an_admission_takes_follow_the_rules() {
 #[tokio::test]
 async fn histories_under_an_old_snapshot_follow_the_rules() {
     search_seeds(generator::FLOORS_SEED + generator::BY_ID_SEED, FLOORS_SEEDS, "vtq.read").await;
+}
+
+#[tokio::test]
+async fn histories_with_a_range_of_priorities_follow_the_rules() {
+    search_seeds(generator::RANGE_SEED, RANGE_SEEDS, "vtq.read").await;
 }
 
 /// The rules know nothing of a restore, so every batch and every parent must end as it would without one.

@@ -135,7 +135,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 983,
     },
     Mutation {
         rule: "the next mark finds a new arrival before its floor",
@@ -143,7 +143,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 983,
     },
     Mutation {
         rule: "a mark checks the IDs of an open transaction again",
@@ -151,7 +151,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::Transactions],
         kinds: &[],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 5962,
     },
     Mutation {
         rule: "an undo or a redrive lowers the arrival floor",
@@ -159,7 +159,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[Kind::CancelAll, Kind::Undo],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 1833,
     },
     Mutation {
         rule: "a restarted lane lowers the arrival floor",
@@ -175,7 +175,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[Kind::CancelAll, Kind::Undo],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 131237,
     },
     Mutation {
         rule: "vtq.run_now lowers the arrival floor",
@@ -183,7 +183,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::Delays],
         kinds: &[Kind::RunNow],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 10687,
     },
     Mutation {
         rule: "a replacement with a shorter delay lowers the arrival floor",
@@ -191,7 +191,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::UniqueKeys, Feature::Replace, Feature::Delays],
         kinds: &[],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 34237,
     },
     Mutation {
         rule: "vtq.reschedule lowers the arrival floor",
@@ -202,7 +202,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::Delays],
         kinds: &[],
         inspects: false,
-        seed: FLOORS_SEED + BY_ID_SEED,
+        seed: FLOORS_SEED + BY_ID_SEED + 2435,
     },
     Mutation {
         rule: "a message that gives up its turn lowers the arrival floor",
@@ -210,15 +210,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::Pgmq],
         kinds: &[Kind::PgmqSetVt],
         inspects: false,
-        seed: FLOORS_SEED,
-    },
-    Mutation {
-        rule: "a request is written while another session advances the mark",
-        replacements: &[("RETURN is_advancing OR", "RETURN")],
-        features: &[Feature::Transactions],
-        kinds: &[Kind::CancelAll, Kind::Undo],
-        inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 955,
     },
     Mutation {
         rule: "an admission lowers the floors of its lanes",
@@ -234,7 +226,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[Feature::Transactions],
         kinds: &[Kind::CancelAll, Kind::Undo],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 19777,
     },
     Mutation {
         rule: "an undo that moves a head discards the floors of the lanes",
@@ -242,7 +234,7 @@ const MUTATIONS: &[Mutation] = &[
         features: &[],
         kinds: &[Kind::DeadLetter, Kind::Redrive, Kind::SetPausing],
         inspects: false,
-        seed: FLOORS_SEED,
+        seed: FLOORS_SEED + 1496,
     },
     Mutation {
         rule: "a prefetch ends with a last attempt",

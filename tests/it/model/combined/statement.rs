@@ -433,6 +433,7 @@ pub(super) fn options_json(options: Options, setup: &Setup) -> String {
         "group_on_dead": group_on_dead(options.pauses_groups),
         "on_ack": if options.archives { "archive" } else { "delete" },
         "max_in_flight": setup.is_limited.then_some(1000),
+        "priorities": if setup.has_range { "100..-100" } else { "0..0" },
     });
     json.to_string()
 }

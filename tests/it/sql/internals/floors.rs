@@ -131,6 +131,25 @@ async fn a_message_that_is_made_due_while_the_clock_is_set_back_is_not_overtaken
 }
 
 #[tokio::test]
+async fn an_uncommitted_mark_does_not_hide_a_message_that_is_made_due() {
+    let s = Session::with_queue("{}").await;
+    let _holder = add_floors(&s).await;
+    s.run("SELECT vtq.send('q', '1', group_key => 'g', delay => '1 day')").await;
+    advance(&s).await;
+    let between_marks: String = s.value("SELECT format('%L::timestamptz', clock_timestamp())").await;
+    s.rewrite("_run_now", "clock_timestamp()", &between_marks).await;
+    let reader = s.another().await;
+    reader.run("BEGIN; SELECT vtq._lock_low_water('q')").await;
+    advance(&reader).await;
+
+    s.run("SELECT vtq.run_now('q', msg_id) FROM vtq.q").await;
+    reader.run("COMMIT").await;
+
+    s.run(SEND_SECOND).await;
+    assert_eq!(drain(&s, "q").await, "1 2");
+}
+
+#[tokio::test]
 async fn a_message_that_is_made_due_with_a_steady_clock_leaves_no_request() {
     let s = Session::with_queue("{}").await;
     let _holder = add_floors(&s).await;

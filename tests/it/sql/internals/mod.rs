@@ -39,6 +39,8 @@ mod keyed_scale;
 mod kinds;
 mod leases;
 #[cfg(feature = "all-tests")]
+mod levels;
+#[cfg(feature = "all-tests")]
 mod lifetimes;
 #[cfg(feature = "all-tests")]
 mod locks;

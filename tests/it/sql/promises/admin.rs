@@ -129,7 +129,8 @@ async fn create_queue_validates_options() {
     let s = Session::new().await;
     let object = r#"are not allowed: give an object such as {"max_attempts": 8}"#;
     let attempts = "but must be a whole number from 1 to 32767, including the first attempt";
-    let levels = "but must list 1 to 16 different whole numbers from -32768 to 32767, in delivery order";
+    let levels = "but must list 1 to 16 different whole numbers from -32768 to 32767, in delivery order, \
+                  or be a range of up to 256, such as \"100..-100\"";
     let known = "valid options are aging, archive_retention, attempts_retention, auto_ddl, backoff, circuit_breaker, \
                  compaction, dlq_retention, exclusive_limit, \
                  group_on_dead, key_rate, max_attempts, max_in_flight, max_unstarted, on_ack, on_dead, on_redrive, priorities, rate, timeout, \

@@ -92,6 +92,8 @@ mod outcomes;
 mod paced_redrive;
 #[cfg(feature = "all-tests")]
 mod patch;
+#[cfg(feature = "all-tests")]
+mod priority_ranges;
 mod privileges;
 mod races;
 #[cfg(feature = "all-tests")]

@@ -27,6 +27,14 @@ _DATABASE_ARGUMENTS = {"host", "database", "dbname", "service"}
 _queues: set[tuple[str, str]] = set()
 
 
+def _declares(priorities: str | Iterable[int], priority: int) -> bool:
+    """Whether a list or a range of priorities has this one. The migration reports a value that is not valid."""
+    if isinstance(priorities, str) and (ends := re.fullmatch(r"\s*(-?\d+)\s*\.\.\s*(-?\d+)\s*", priorities)):
+        lowest, highest = sorted(map(int, ends.groups()))
+        return lowest <= priority <= highest
+    return isinstance(priorities, str) or priority in priorities
+
+
 class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
     """Enqueues tasks in the current transaction. `OPTIONS` has `app`, `database`, `keep_result` and `queues`."""
 
@@ -60,10 +68,11 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         package = _tasks.package_of(task)
         package.backends.BaseTaskBackend.validate_task(self, task)
         priorities = self._queue_options.get(task.queue_name, {}).get("priorities", [0])
-        if task.priority not in priorities:
+        if not _declares(priorities, task.priority):
             raise package.InvalidTask(
                 f"Queue {task.queue_name!r} has the priorities {priorities}, but not {task.priority}. "
-                f"Add it to OPTIONS['queues'][{task.queue_name!r}]['priorities'] in TASKS."
+                f"Add it to OPTIONS['queues'][{task.queue_name!r}]['priorities'] in TASKS, "
+                "or declare the range '100..-100' there."
             )
         _discovery.add(task)
         _queues.add((self.alias, task.queue_name))

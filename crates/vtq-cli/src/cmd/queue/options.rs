@@ -28,7 +28,7 @@ pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
         ("visibility_timeout", args.vt.map(seconds)),
         ("timeout", limit(args.timeout)),
         ("on_ack", args.on_ack.and_then(choice)),
-        ("priorities", args.priorities.as_ref().map(|priorities| json!(priorities))),
+        ("priorities", args.priorities.as_deref().map(priorities).transpose()?),
         ("exclusive_limit", args.exclusive_limit.map(|number| json!(number))),
         ("group_on_dead", args.group_on_dead.and_then(choice)),
         ("on_dead", args.on_dead.as_deref().map(|queue| notice(queue, args.on_dead_every.map(seconds)))),
@@ -63,6 +63,17 @@ pub(super) fn given(args: &OptionArgs) -> anyhow::Result<Map<String, Value>> {
         }
     }
     Ok(options)
+}
+
+/// Returns the value of `--priorities`: a list of levels, or one range.
+fn priorities(items: &[Value]) -> anyhow::Result<Value> {
+    match (items.iter().find(|item| item.is_string()), items) {
+        (None, _) => Ok(json!(items)),
+        (Some(range), [_]) => Ok(range.clone()),
+        (Some(range), _) => {
+            bail!("--priorities has the range {range} and other levels: give either a list or one range")
+        }
+    }
 }
 
 /// Adds the options of `--unset`, which may use the SQL name or the flag name.
@@ -143,6 +154,9 @@ fn part(name: &str, value: &Value) -> String {
         (Value::Array(values), _) if is_duration => {
             format!("[{}]", values.iter().map(|value| part(name, value)).collect::<Vec<_>>().join(", "))
         }
+        (Value::Array(levels), _) if name == "priorities" => {
+            vtq::QueueOptions::priority_range(levels).unwrap_or_else(|| text(Some(value)))
+        }
         (_, Some(duration)) if is_duration => crate::output::brief(duration),
         _ => text(Some(value)),
     }
@@ -203,7 +217,7 @@ mod tests {
         let args = OptionArgs {
             timeout: Some(Limit(None)),
             vt: Some(std::time::Duration::from_millis(1500)),
-            priorities: Some(vec![10, 0]),
+            priorities: Some(vec![json!(10), json!(0)]),
             option: vec!["on_ack=delete".into(), "max_attempts=8".into()],
             ..OptionArgs::default()
         };
