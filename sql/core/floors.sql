@@ -47,7 +47,7 @@ SET jit = off
 AS $$
 DECLARE
     -- Behind an open transaction or a large send, the check would cost more than the floor saves.
-    max_unchecked CONSTANT integer := 5000;
+    max_unchecked CONSTANT integer := 2000;
     mark vtq._low_water := CASE WHEN vtq._has_mark(queue) THEN vtq._low_water_mark(queue) END;
     unchecked_at timestamptz;
 BEGIN
@@ -123,10 +123,14 @@ AS $$
 DECLARE
     live regclass := format('vtq.%I', queue);
 BEGIN
-    -- The members of a predefined role, such as pg_write_all_data, are checked themselves.
     RETURN NOT EXISTS (
-        SELECT FROM pg_catalog.pg_roles AS r
-        WHERE NOT starts_with(r.rolname, 'pg_') AND has_any_column_privilege(r.oid, live, 'UPDATE') AND NOT vtq._may_request(r.rolname)
+        SELECT FROM (
+            SELECT coalesce(c.relacl, acldefault('r', c.relowner)) FROM pg_catalog.pg_class AS c WHERE c.oid = live
+            UNION ALL
+            SELECT a.attacl FROM pg_catalog.pg_attribute AS a WHERE a.attrelid = live AND a.attacl IS NOT NULL
+        ) AS o (acl)
+        CROSS JOIN LATERAL aclexplode(o.acl) AS g
+        WHERE g.privilege_type = 'UPDATE' AND NOT vtq._may_request(CASE g.grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(g.grantee) END)
     );
 END;
 $$;
@@ -241,33 +245,84 @@ BEGIN
 END;
 $$;
 
--- vtq._is_key_check_due: whether a read or a worker's sweep searches for stalled lanes and superseded copies.
---   writes   vtq._cursor
--- Those searches scan all dead rows. So while a queue has a mark, the pause between them grows with their indexes.
-CREATE OR REPLACE FUNCTION vtq._is_key_check_due(queue text)
-RETURNS boolean
+-- vtq._stalled_lanes: the stalled lanes of a queue that has floors and few messages that await their turn.
+--   qty      the maximum number of lanes to check
+--   returns  null for any other queue
+--   index    _<queue>_line, _<queue>_lanes
+-- The waiting messages name the lanes. That passes as many dead rows as a walk of the lanes, but in the order of the table.
+CREATE OR REPLACE FUNCTION vtq._stalled_lanes(queue text, qty integer)
+RETURNS text[]
 LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
 AS $$
 DECLARE
-    bytes_per_second CONSTANT integer := 256 * 1024;
-    at timestamptz := clock_timestamp();
-    bytes bigint := pg_relation_size(to_regclass(format('vtq.%I', '_' || queue || '_lanes')), 'main')
-        + pg_relation_size(to_regclass(format('vtq.%I', '_' || queue || '_freed')), 'main');
-    place bigint;
+    max_awaiting CONSTANT integer := 5000;
+    setting vtq._queue;
+    awaiting record;
+    stalled text[];
 BEGIN
-    IF (bytes > vtq._small_key_index_size() AND vtq._may_have_mark(queue) AND vtq._has_mark(queue)) IS NOT TRUE THEN
-        RETURN true;
+    IF vtq._arrival_floor(queue) = '-infinity' THEN
+        RETURN NULL;
     END IF;
-    place := vtq._take_cursor(queue, 'keys');
-    IF place IS NULL THEN
-        -- This assumes about ten reads per second.
-        RETURN random() * 10 * bytes < bytes_per_second;
-    ELSIF vtq._cursor_time(place) BETWEEN at - bytes * interval '1 s' / bytes_per_second AND at THEN
-        RETURN false;
+    setting := vtq._setting(queue);
+    EXECUTE format($sql$
+        SELECT count(*) AS ct, array_agg(DISTINCT a.lane) FILTER (WHERE a.is_waiting) AS lanes
+        FROM (
+            SELECT m.lane, vtq._is_waiting(m) AS is_waiting FROM vtq.%I AS m WHERE m.priority = ANY ($1) AND vtq._awaits_turn(m) LIMIT $2
+        ) AS a
+    $sql$, queue) INTO awaiting USING setting.priorities, max_awaiting;
+    IF awaiting.ct = max_awaiting THEN
+        RETURN NULL;
+    ELSIF awaiting.lanes IS NULL THEN
+        RETURN '{}';
     END IF;
-    PERFORM vtq._move_cursor(queue, 'keys', vtq._position_at(at));
-    RETURN true;
+    EXECUTE format($sql$
+        SELECT ARRAY(
+            SELECT l.lane FROM %2$s($1) AS s, unnest($1, s.after_places, s.after_ids) AS l (lane, after_place, after_id)
+            WHERE (
+                SELECT bool_or(f.is_waiting) FROM (
+                    SELECT vtq._is_waiting(m) AS is_waiting FROM vtq.%1$I AS m
+                    WHERE m.lane = l.lane AND vtq._is_admitted_after(m, l.after_place, l.after_id)
+                    ORDER BY vtq._lane_position(m), m.msg_id LIMIT vtq._slot_ct(l.lane, $2)
+                ) AS f
+            )
+        )
+    $sql$, queue, vtq._per_queue_function(queue, 'lane_starts')) INTO stalled
+    USING ARRAY(SELECT unnest(awaiting.lanes) ORDER BY random() LIMIT qty), setting.exclusive_limit;
+    RETURN stalled;
+END;
+$$;
+
+-- vtq._free_sparingly: the per-queue free, for reads of a queue with a mark. They spend a hundredth of the time on it.
+--   returns  as that function; 0 during a pause
+--   writes   vtq._cursor
+CREATE OR REPLACE FUNCTION vtq._free_sparingly(queue text, qty integer)
+RETURNS integer
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    max_pause CONSTANT interval := '10 s';
+    started timestamptz := clock_timestamp();
+    next_place bigint := vtq._take_cursor(queue, 'stalled lanes');
+    filled_ct integer;
+    ended timestamptz;
+BEGIN
+    -- A session without the cursor cannot record a pause.
+    IF vtq._cursor_time(next_place) BETWEEN started AND started + max_pause OR next_place IS NULL AND random() >= 0.1 THEN
+        RETURN 0;
+    END IF;
+    EXECUTE 'SELECT ' || vtq._per_queue_function(queue, 'free') || '($1)' INTO filled_ct USING qty;
+    ended := clock_timestamp();
+    -- More lanes may have stalled.
+    IF next_place IS NOT NULL AND filled_ct = 0 THEN
+        PERFORM vtq._move_cursor(queue, 'stalled lanes', vtq._position_at(ended + least((ended - started) * 100, max_pause)));
+    END IF;
+    RETURN filled_ct;
 END;
 $$;
 

@@ -15,21 +15,6 @@ CREATE OR REPLACE FUNCTION vtq.sweep(queue text, qty integer DEFAULT 1000, OUT d
 RETURNS record
 LANGUAGE plpgsql
 SET search_path = pg_catalog
-AS $$
-BEGIN
-    SELECT s.* INTO dead, abandoned FROM vtq._sweep(queue, qty, false) AS s;
-END;
-$$;
-
-COMMENT ON FUNCTION vtq.sweep(text, integer)
-    IS 'Dead-letters exhausted and expired messages, records abandoned deliveries, and resumes stalled groups and exclusive keys.';
-
--- vtq._sweep: the work of vtq.sweep.
---   is_routine   whether a read or a worker repeats the sweep. It then searches the indexes of keys only if vtq._is_key_check_due
-CREATE OR REPLACE FUNCTION vtq._sweep(queue text, qty integer, is_routine boolean, OUT dead bigint, OUT abandoned bigint)
-RETURNS record
-LANGUAGE plpgsql
-SET search_path = pg_catalog
 SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET jit = off
@@ -45,9 +30,6 @@ DECLARE
     remaining bigint := qty;
     has_expired_arrival boolean;
     overfull_lanes text[];
-    is_thorough boolean;
-    has_superseded boolean;
-    needs_archiving boolean;
 BEGIN
     dead := 0;
     abandoned := 0;
@@ -137,16 +119,14 @@ BEGIN
                     HAVING count(*) > 0
                 ), 0),
                 count(*),
-                ARRAY(SELECT f.lane FROM front AS f WHERE NOT vtq._is_group(f.lane) GROUP BY f.lane HAVING count(*) > $6),
-                EXISTS (SELECT FROM front AS f WHERE f.state = 'superseded')
+                ARRAY(SELECT f.lane FROM front AS f WHERE NOT vtq._is_group(f.lane) GROUP BY f.lane HAVING count(*) > $6)
             FROM locked AS l
         $sql$, queue, queue || '_attempts')
-        INTO ids, reasons, recorded, taken, overfull_lanes, has_superseded
+        INTO ids, reasons, recorded, taken, overfull_lanes
         USING current_priority, started, setting.max_attempts::integer, remaining, queue, setting.exclusive_limit;
         IF overfull_lanes <> '{}' THEN
             PERFORM vtq._trim_slots(queue, overfull_lanes);
         END IF;
-        needs_archiving := needs_archiving OR has_superseded;
         remaining := remaining - taken;
         abandoned := abandoned + recorded;
         CONTINUE WHEN ids IS NULL;
@@ -166,9 +146,8 @@ BEGIN
             dead := dead + vtq._move_each_to_dlq(queue, ids, reasons);
         END;
     END LOOP;
-    is_thorough := NOT is_routine OR vtq._is_key_check_due(queue);
-    PERFORM vtq._sweep_superseded(queue, started, qty) WHERE is_thorough OR needs_archiving;
-    IF to_regproc(vtq._per_queue_function(queue, 'free')) IS NOT NULL AND is_thorough THEN
+    PERFORM vtq._sweep_superseded(queue, started, qty);
+    IF to_regproc(vtq._per_queue_function(queue, 'free')) IS NOT NULL THEN
         EXECUTE 'SELECT ' || vtq._per_queue_function(queue, 'free') || '(3000)';
     END IF;
     PERFORM vtq._cancel_orphans(queue, vtq._pending_batches(queue, 0) || vtq._pending_batches('', 0))
@@ -176,6 +155,9 @@ BEGIN
     PERFORM vtq._sweep_batches(queue);
 END;
 $$;
+
+COMMENT ON FUNCTION vtq.sweep(text, integer)
+    IS 'Dead-letters exhausted and expired messages, records abandoned deliveries, and resumes stalled groups and exclusive keys.';
 
 -- vtq._move_each_to_dlq: dead-letters the messages that the dead-letter table accepts, after moving all has failed.
 --   queue            queue name

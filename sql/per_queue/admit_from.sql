@@ -46,6 +46,7 @@ DECLARE
     skipped_at timestamptz;
     skipped_id bigint;
     corrected record;
+    follower record;
     lane_position bigint;
     latest_position bigint;
     lowest integer;
@@ -179,11 +180,15 @@ BEGIN
                     -- The clock may have been set back: see vtq._is_undelayed. Under an exclusive key, the heads stay first.
                     IF arrivals.are_undelayed[i] AND arrivals.ids[i] > last.msg_id OR last.lane_place > now_position OR NOT arrivals.is_group THEN
                         lane_position := greatest(lane_position, last.lane_place + (arrivals.ids[i] < last.msg_id)::integer);
-                    ELSIF arrivals.are_undelayed[i] AND lane_position < last.lane_place AND (lane_position = latest_position) IS NOT TRUE THEN
-                        -- Its send has committed late. It goes before the higher IDs, but not before a lower one.
+                    ELSIF arrivals.are_undelayed[i] AND lane_position < last.lane_place AND (lane_position <= latest_position) IS NOT TRUE THEN
+                        -- Its send has committed late. It goes just before the next higher ID, so that it overtakes no earlier send.
+                        SELECT vtq._lane_position(m) AS lane_place, m.msg_id INTO follower FROM vtq."QUEUE" AS m
+                        WHERE m.lane = arrivals.lane AND vtq._is_admitted_after(m, lane_position, arrivals.ids[i]) AND m.msg_id > arrivals.ids[i]
+                        ORDER BY vtq._lane_position(m), m.msg_id LIMIT 1;
                         lane_position := coalesce((
                             SELECT vtq._lane_position(m) FROM vtq."QUEUE" AS m
-                            WHERE m.lane = arrivals.lane AND vtq._is_admitted_after(m, lane_position, 0) AND m.msg_id < arrivals.ids[i]
+                            WHERE m.lane = arrivals.lane AND vtq._is_admitted_after(m, lane_position, arrivals.ids[i])
+                                AND (vtq._lane_position(m), m.msg_id) < (follower.lane_place, follower.msg_id)
                             ORDER BY vtq._lane_position(m) DESC, m.msg_id DESC LIMIT 1
                         ), lane_position);
                     END IF;

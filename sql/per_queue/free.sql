@@ -28,73 +28,78 @@ DECLARE
     lanes text[];
     filled_ct integer;
 BEGIN
-    SELECT q.priorities, q.exclusive_limit INTO setting FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
-    IF cardinality(setting.priorities) > vtq._max_listed_priorities() THEN
-        setting.priorities := (vtq."_QUEUE.levels"(setting.priorities, NULL, NULL, 'infinity')).levels;
+    IF has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', at) THEN
+        stalled := vtq._stalled_lanes('QUEUE', qty);
     END IF;
-    SELECT l.priority, o.msg_id AS oldest, n.msg_id AS newest INTO waiting
-    FROM unnest(setting.priorities) AS l (priority)
-    CROSS JOIN LATERAL (
-        SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.priority = l.priority AND vtq._awaits_turn(m)
-        ORDER BY m.ready_at, m.msg_id LIMIT 1
-    ) AS o
-    CROSS JOIN LATERAL (
-        SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.priority = l.priority AND vtq._awaits_turn(m)
-        ORDER BY m.ready_at DESC, m.msg_id DESC LIMIT 1
-    ) AS n
-    ORDER BY random()
-    LIMIT 1;
-    IF NOT FOUND THEN
-        RETURN 0;
-    END IF;
-    SELECT m.lane INTO first_lane
-    FROM vtq."QUEUE" AS m
-    WHERE m.priority = waiting.priority AND vtq._awaits_turn(m)
-        -- Without the subquery, each row would draw another number, and an early one would nearly always win.
-        AND m.msg_id >= (SELECT waiting.oldest + floor(random() * (waiting.newest - waiting.oldest + 1))::bigint)
-    ORDER BY m.ready_at, m.msg_id
-    LIMIT 1;
-    left_ct := qty;
-    stalled := '{}';
-    -- The first pass walks from first_lane to the last lane, the second from the start up to first_lane.
-    FOR pass IN 1..2 LOOP
-        WITH RECURSIVE walk AS (
-            (
-                SELECT m.lane, vtq._is_waiting(m) AS is_waiting FROM vtq."QUEUE" AS m
-                WHERE m.lane >= CASE pass WHEN 1 THEN coalesce(first_lane, '') ELSE '' END AND vtq._is_admitted(m)
-                ORDER BY m.lane, vtq._lane_position(m), m.msg_id LIMIT 1
-            )
-            UNION ALL
-            SELECT n.lane, n.is_waiting
-            FROM walk AS w
-            CROSS JOIN LATERAL (
-                SELECT m.lane, vtq._is_waiting(m) AS is_waiting FROM vtq."QUEUE" AS m
-                WHERE m.lane > w.lane AND vtq._is_admitted(m)
-                ORDER BY m.lane, vtq._lane_position(m), m.msg_id LIMIT 1
-            ) AS n
-            WHERE pass = 1 OR w.lane < first_lane
-        )
-        SELECT count(*) AS ct, array_agg(w.lane) FILTER (
-            WHERE (
-                    w.is_waiting
-                    -- An exclusive key may have several heads, and only some of them may be missing.
-                    OR vtq._slot_ct(w.lane, setting.exclusive_limit) > 1 AND EXISTS (
-                        SELECT FROM (
-                            SELECT vtq._is_waiting(m) AS is_waiting FROM vtq."QUEUE" AS m WHERE m.lane = w.lane AND vtq._is_admitted(m)
-                            ORDER BY vtq._lane_position(m), m.msg_id LIMIT setting.exclusive_limit
-                        ) AS f
-                        WHERE f.is_waiting
-                    )
+    IF stalled IS NULL THEN
+        SELECT q.priorities, q.exclusive_limit INTO setting FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
+        IF cardinality(setting.priorities) > vtq._max_listed_priorities() THEN
+            setting.priorities := (vtq."_QUEUE.levels"(setting.priorities, NULL, NULL, 'infinity')).levels;
+        END IF;
+        SELECT l.priority, o.msg_id AS oldest, n.msg_id AS newest INTO waiting
+        FROM unnest(setting.priorities) AS l (priority)
+        CROSS JOIN LATERAL (
+            SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.priority = l.priority AND vtq._awaits_turn(m)
+            ORDER BY m.ready_at, m.msg_id LIMIT 1
+        ) AS o
+        CROSS JOIN LATERAL (
+            SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.priority = l.priority AND vtq._awaits_turn(m)
+            ORDER BY m.ready_at DESC, m.msg_id DESC LIMIT 1
+        ) AS n
+        ORDER BY random()
+        LIMIT 1;
+        IF NOT FOUND THEN
+            RETURN 0;
+        END IF;
+        SELECT m.lane INTO first_lane
+        FROM vtq."QUEUE" AS m
+        WHERE m.priority = waiting.priority AND vtq._awaits_turn(m)
+            -- Without the subquery, each row would draw another number, and an early one would nearly always win.
+            AND m.msg_id >= (SELECT waiting.oldest + floor(random() * (waiting.newest - waiting.oldest + 1))::bigint)
+        ORDER BY m.ready_at, m.msg_id
+        LIMIT 1;
+        left_ct := qty;
+        stalled := '{}';
+        -- The first pass walks from first_lane to the last lane, the second from the start up to first_lane.
+        FOR pass IN 1..2 LOOP
+            WITH RECURSIVE walk AS (
+                (
+                    SELECT m.lane, vtq._is_waiting(m) AS is_waiting FROM vtq."QUEUE" AS m
+                    WHERE m.lane >= CASE pass WHEN 1 THEN coalesce(first_lane, '') ELSE '' END AND vtq._is_admitted(m)
+                    ORDER BY m.lane, vtq._lane_position(m), m.msg_id LIMIT 1
                 )
-                -- Skip lanes with arrivals: the next admission fills them.
-                AND NOT EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE m.lane = w.lane AND vtq._is_arriving(m) AND m.arrives_at <= at)
-        ) AS stalled
-        INTO scanned
-        FROM (SELECT * FROM walk LIMIT left_ct) AS w;
-        stalled := stalled || coalesce(scanned.stalled, '{}');
-        left_ct := left_ct - scanned.ct;
-        EXIT WHEN left_ct <= 0 OR first_lane IS NULL;
-    END LOOP;
+                UNION ALL
+                SELECT n.lane, n.is_waiting
+                FROM walk AS w
+                CROSS JOIN LATERAL (
+                    SELECT m.lane, vtq._is_waiting(m) AS is_waiting FROM vtq."QUEUE" AS m
+                    WHERE m.lane > w.lane AND vtq._is_admitted(m)
+                    ORDER BY m.lane, vtq._lane_position(m), m.msg_id LIMIT 1
+                ) AS n
+                WHERE pass = 1 OR w.lane < first_lane
+            )
+            SELECT count(*) AS ct, array_agg(w.lane) FILTER (
+                WHERE (
+                        w.is_waiting
+                        -- An exclusive key may have several heads, and only some of them may be missing.
+                        OR vtq._slot_ct(w.lane, setting.exclusive_limit) > 1 AND EXISTS (
+                            SELECT FROM (
+                                SELECT vtq._is_waiting(m) AS is_waiting FROM vtq."QUEUE" AS m WHERE m.lane = w.lane AND vtq._is_admitted(m)
+                                ORDER BY vtq._lane_position(m), m.msg_id LIMIT setting.exclusive_limit
+                            ) AS f
+                            WHERE f.is_waiting
+                        )
+                    )
+                    -- Skip lanes with arrivals: the next admission fills them.
+                    AND NOT EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE m.lane = w.lane AND vtq._is_arriving(m) AND m.arrives_at <= at)
+            ) AS stalled
+            INTO scanned
+            FROM (SELECT * FROM walk LIMIT left_ct) AS w;
+            stalled := stalled || coalesce(scanned.stalled, '{}');
+            left_ct := left_ct - scanned.ct;
+            EXIT WHEN left_ct <= 0 OR first_lane IS NULL;
+        END LOOP;
+    END IF;
     IF stalled <> '{}' THEN
         stalled := ARRAY(SELECT unnest(stalled) EXCEPT SELECT p.lane FROM vtq._paused_groups('QUEUE', stalled) AS p);
     END IF;

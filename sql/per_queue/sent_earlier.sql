@@ -22,6 +22,8 @@ DECLARE
     -- How many arrivals each search checks. A whole group would cost too much for every admission.
     max_checked CONSTANT integer := 100;
     max_added CONSTANT integer := 200;
+    -- Concurrent senders draw their IDs out of order by less than this.
+    jitter CONSTANT interval := '1 s';
     newest_id bigint := picked_ids[cardinality(picked_ids)];
     -- The latest time of a message that would be overtaken.
     latest timestamptz;
@@ -37,24 +39,31 @@ BEGIN
         ORDER BY m.lane, m.arrives_at, m.msg_id LIMIT max_checked
     ) AS a
     WHERE (s.from_at, s.from_id) >= (next_at, next_id) AND a.is_undelayed AND a.msg_id < newest_id;
-    IF latest IS NULL AND last_place IS NULL AND next_at <= at THEN
-        -- The first admission of a backlog checks all of it. The index alone excludes the higher IDs.
+    IF latest IS NULL AND next_at <= at AND (last_place <= vtq._position_at(next_at + jitter)) IS NOT TRUE THEN
+        -- A whole backlog is checked at its first admission, and while it is older than the last admitted message. The index
+        -- alone excludes the higher IDs.
         SELECT m.arrives_at INTO latest FROM vtq."QUEUE" AS m
-        WHERE m.lane = ANY (ARRAY[lane]) AND m.arrives_at BETWEEN next_at AND at AND m.msg_id < newest_id
+        WHERE m.lane = ANY (ARRAY[lane]) AND m.arrives_at >= next_at AND m.msg_id < newest_id
             AND vtq._is_undelayed(m) AND m.msg_id <> ALL (picked_ids)
         ORDER BY m.lane, m.arrives_at, m.msg_id LIMIT 1;
     END IF;
     IF latest IS NULL THEN
         RETURN;
+    ELSIF latest > next_at + jitter THEN
+        -- The clock may have been set back more than once.
+        latest := 'infinity';
     END IF;
 
-    -- 2. Add the first of these messages, and the delayed ones that are due before them.
+    -- 2. Add the lowest IDs among these messages, and among the delayed ones that are due.
     SELECT array_agg(a.msg_id) AS ids, max(a.msg_id) FILTER (WHERE a.is_undelayed) AS last_id INTO added
     FROM (
-        SELECT m.msg_id, vtq._is_undelayed(m) AS is_undelayed FROM vtq."QUEUE" AS m
-        WHERE m.lane = ANY (ARRAY[lane]) AND vtq._arrives_from(m, next_at, next_id) AND m.arrives_at <= latest
-            AND CASE WHEN vtq._is_undelayed(m) THEN m.msg_id < newest_id ELSE m.arrives_at <= at END
-        ORDER BY m.lane, m.arrives_at, m.msg_id LIMIT max_added
+        SELECT f.* FROM (
+            SELECT m.msg_id, vtq._is_undelayed(m) AS is_undelayed FROM vtq."QUEUE" AS m
+            WHERE m.lane = ANY (ARRAY[lane]) AND vtq._arrives_from(m, next_at, next_id) AND m.arrives_at <= latest
+                AND CASE WHEN vtq._is_undelayed(m) THEN m.msg_id < newest_id ELSE m.arrives_at <= at END
+            ORDER BY m.lane, m.arrives_at, m.msg_id OFFSET 0
+        ) AS f
+        ORDER BY f.msg_id LIMIT max_added
     ) AS a;
 
     -- 3. More of them may follow, so the undelayed messages with higher IDs wait for the next admission.

@@ -39,16 +39,14 @@ BEGIN
         -- After a full read, only those that block a lane count.
         WHERE NOT f.is_ready AND (f.lane IS NOT NULL OR NOT is_full)
     ) THEN
-        PERFORM vtq._sweep('QUEUE', 100, true);
+        PERFORM vtq.sweep('QUEUE', 100);
         RETURN false;
     END IF;
     -- An index that has only its first page has never had an entry.
     IF pg_relation_size(to_regclass('vtq."_QUEUE_lanes"'), 'main') IS DISTINCT FROM current_setting('block_size')::bigint THEN
         -- A read from the start of the queue has positions only if the queue has a mark.
-        IF after_ready_at IS NULL OR vtq._is_key_check_due('QUEUE') THEN
-            IF vtq."_QUEUE.free"(100) > 0 AND NOT is_full THEN
-                RETURN true;
-            END IF;
+        IF (CASE WHEN after_ready_at IS NULL THEN vtq."_QUEUE.free"(100) ELSE vtq._free_sparingly('QUEUE', 100) END) > 0 AND NOT is_full THEN
+            RETURN true;
         END IF;
     END IF;
     -- The last member of a batch may have been acknowledged by a reader that does not call the finisher.

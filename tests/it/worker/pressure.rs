@@ -93,7 +93,7 @@ async fn messages_do_not_wait_for_the_sweep_that_follows_their_read() {
     // A sweep that lasts as long as the test holds the lock.
     let endless = "
         SELECT pg_advisory_lock(1);
-        CREATE OR REPLACE FUNCTION vtq._sweep(queue text, qty integer, is_routine boolean, OUT dead bigint, OUT abandoned bigint)
+        CREATE OR REPLACE FUNCTION vtq.sweep(queue text, qty integer DEFAULT 1000, OUT dead bigint, OUT abandoned bigint)
         LANGUAGE sql SET lock_timeout = 0 AS 'SELECT 0::bigint, 0::bigint FROM pg_advisory_xact_lock(1)'";
     fixture.client.batch_execute(endless).await.unwrap();
     let sweeps = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'";

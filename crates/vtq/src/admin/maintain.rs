@@ -40,15 +40,7 @@ impl Queue {
 
 /// Dead-letters messages that can no longer run.
 pub(crate) async fn sweep<C: Caller>(client: &C, queue: &QueueName, qty: u16) -> Result<Swept> {
-    sweep_with(client, "SELECT dead, abandoned FROM vtq.sweep($1, $2)", queue, qty).await
-}
-
-/// A worker's sweep. Under an old snapshot, it searches for stalled lanes less often.
-pub(crate) async fn sweep_routinely<C: Caller>(client: &C, queue: &QueueName, qty: u16) -> Result<Swept> {
-    sweep_with(client, "SELECT dead, abandoned FROM vtq._sweep($1, $2, true)", queue, qty).await
-}
-
-async fn sweep_with<C: Caller>(client: &C, statement: &str, queue: &QueueName, qty: u16) -> Result<Swept> {
+    let statement = "SELECT dead, abandoned FROM vtq.sweep($1, $2)";
     let what = format!("sweep queue `{queue}`");
     let row = call::row(client, &what, statement, &[&queue.as_str(), &i32::from(qty)]).await?;
     Ok(Swept { dead: call::count(&row, 0, &what)?, abandoned: call::count(&row, 1, &what)? })

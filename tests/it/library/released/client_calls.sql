@@ -89,7 +89,6 @@ SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, ne
 SELECT batch_id, error FROM vtq._batch_obstacle(NULL::bigint[]);
 SELECT began_at, message_ct FROM vtq._backlog_history(NULL::text, NULL::timestamp with time zone, NULL::interval);
 SELECT code, severity, object, says, remedy, error_message FROM vtq._diagnose(NULL::text[]);
-SELECT dead, abandoned FROM vtq._sweep(NULL::text, NULL::integer, NULL::boolean);
 SELECT depth, queue, msg_id, is_dead FROM vtq._awaited_family(NULL::text, NULL::bigint);
 SELECT due_in, is_written FROM vtq._worker_sleeps(NULL::text[], NULL::text, NULL::interval);
 SELECT due_in, will_notify FROM vtq._check_quiet(NULL::text[], NULL::text, NULL::interval);

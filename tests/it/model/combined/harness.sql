@@ -67,7 +67,8 @@ BEGIN
         ('audit_end - least(1000,', 'audit_end - least(0,'),
         -- A mutation makes the functions outdated.
         ('WHEN vtq._has_current_functions(queue) THEN gen_random', 'WHEN true THEN gen_random'),
-        ('bytes_per_second CONSTANT integer := 256 * 1024', 'bytes_per_second CONSTANT integer := 2000000000'),
+        ('(ended - started) * 100', '(ended - started) * 0'),
+        ('next_place IS NULL AND model.random() >= 0.1', 'false'),
         ($t$arrives_at, '-infinity'), vtq._mark_limit(mark, is_fresh)$t$, $t$arrives_at, '-infinity'), model.lead() + vtq._mark_limit(mark, is_fresh)$t$),
         ('mark.first_arrives_at < ', 'mark.first_arrives_at - model.lead() < '),
         ('_first_arrival(queue, old, at', '_first_arrival(queue, old, model.lead() + at'),

@@ -1,6 +1,9 @@
 //! Under an old snapshot, floors let searches skip the dead rows of keyed messages, and never reorder a group.
 
+use std::time::Duration;
+
 use vtq::Vtq;
+use vtq_tests::wait_until;
 
 use crate::sql::history::{ACK_NEXT, UNDO_LAST, drain};
 use crate::sql::role::Role;
@@ -61,8 +64,9 @@ async fn calls_for_keyed_messages_skip_the_dead_rows() {
     s.run("SELECT pgmq.create('q')").await;
     let _holder = add_floors(&s).await;
     // Only the first search for stalled lanes is due during the test.
-    s.rewrite("_is_key_check_due", "256 * 1024", "1").await;
-    s.run("SELECT vtq._sweep('q', 100, true)").await;
+    s.rewrite("_free_sparingly", "least((ended - started) * 100, max_pause)", "interval '1 h'").await;
+    s.rewrite("_free_sparingly", "'10 s'", "'2 h'").await;
+    s.read(1).await;
     let calls = [
         ACK_NEXT,
         "SELECT vtq.fail('q', msg_id, read_ct, retry_after => '0') FROM vtq.read('q', qty => 10)",
@@ -71,7 +75,6 @@ async fn calls_for_keyed_messages_skip_the_dead_rows() {
         "SELECT vtq.cancel('q', vtq.send('q', '0', group_key => 'g'))",
         "SELECT vtq.send('q', '0', unique_key => 'k', unique_until => 'started');
         SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q', qty => 10)",
-        "SELECT vtq._sweep('q', 100, true)",
         "SELECT vtq._worker_sleeps('{q}', 'w', '1 min')",
         "SELECT vtq._probe_queue('q')",
         "SELECT vtq._admit_arrivals('q')",
@@ -239,6 +242,22 @@ async fn an_explicit_sweep_restarts_a_stalled_lane_immediately() {
     s.run("SELECT vtq.sweep('q')").await;
 
     assert_eq!(drain(&s, "q").await, "2");
+}
+
+#[tokio::test]
+async fn reads_restart_an_exclusive_key_whose_next_message_was_locked() {
+    let s = Session::with_queue("{}").await;
+    let _holder = add_floors(&s).await;
+    s.run("SELECT vtq.send_batch('q', '{1,2}', exclusive_keys => '{x,x}')").await;
+    let head = s.read(10).await[0];
+    let locker = s.another().await;
+    locker.run("BEGIN; SELECT FROM vtq.q WHERE message = '2' FOR UPDATE").await;
+    s.run(&format!("SELECT vtq.ack_one('q', {head}, 1)")).await;
+    assert_eq!(drain(&s, "q").await, "");
+
+    locker.run("COMMIT").await;
+
+    wait_until(Duration::from_secs(60), "the key to resume", async || drain(&s, "q").await == "2").await;
 }
 
 #[tokio::test]

@@ -67,3 +67,26 @@ async fn a_send_that_commits_late_does_not_overtake_an_earlier_one() {
 
     assert_in_order(&s, 4, "").await;
 }
+
+#[tokio::test]
+async fn a_send_that_commits_late_stays_before_a_delayed_message_that_joined_later() {
+    let delayed = "SELECT vtq.send('q', '4', group_key => 'g', delay => '1 h')";
+    let s = after("{}", &[delayed, &send(1, 1, "0"), ADMIT]).await;
+    let sender = s.another().await;
+    sender.run(&format!("BEGIN; {}", send(2, 2, "0"))).await;
+    for step in [&send(3, 3, "0"), "SELECT vtq.run_now('q', 1)", ADMIT, &send(5, 5, "0"), ADMIT] {
+        s.run(step).await;
+    }
+
+    sender.run("COMMIT").await;
+
+    assert_in_order(&s, 5, "").await;
+}
+
+#[tokio::test]
+async fn the_order_survives_two_steps() {
+    let s =
+        after("{}", &[&send(1, 250, "1 min"), &send(251, 300, "-1 min"), &send(301, 700, "-2 min")]).await;
+
+    assert_in_order(&s, 700, "").await;
+}

@@ -46,10 +46,8 @@ impl Sweeper {
         client: &CachingClient,
     ) -> Result<()> {
         let (name, began) = (&shared.queues[queue].name, Instant::now());
-        let dead = session
-            .bounded("sweep", maintain::sweep_routinely(client, name, MAX_SWEPT))
-            .await
-            .map(|swept| swept.dead);
+        let dead =
+            session.bounded("sweep", maintain::sweep(client, name, MAX_SWEPT)).await.map(|swept| swept.dead);
         let share = if matches!(dead, Ok(0)) { SHARE_WHEN_EMPTY } else { SHARE };
         let pollers = shared.pollers_of(queue);
         let wait = began.elapsed() * share * pollers * shared.queues.current_ct() as u32;
