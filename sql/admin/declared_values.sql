@@ -28,7 +28,7 @@ AS $$
     ) AS d (type, queue, name, value)
 $$;
 
--- vtq._stored_values: the stored values of the same objects.
+-- vtq._stored_values: the stored values of the same objects. A missing one that was declared before also has "is_removed".
 --   returns  null for a role that may not read them
 CREATE OR REPLACE FUNCTION vtq._stored_values(declared jsonb)
 RETURNS jsonb
@@ -51,25 +51,34 @@ BEGIN
         WHERE declared ? vtq._declared_object('schedule', NULL, (s.schedule).name);
     END IF;
     RETURN (
-        SELECT coalesce(jsonb_object_agg(e.key, e.value || jsonb_build_object('value', CASE d.type
-            WHEN 'queue' THEN (SELECT jsonb '{}' FROM vtq._queue AS q WHERE q.queue = d.queue)
-            WHEN 'option' THEN (
-                SELECT jsonb_build_object(d.name, (defaults || q.options) -> d.name) FROM vtq._queue AS q WHERE q.queue = d.queue
-            )
-            WHEN 'subscription' THEN (
-                SELECT vtq._delivery_value(s) FROM vtq._subscription AS s
-                WHERE s.queue = d.queue AND s.pattern = split_part(d.name, ' ', 1) AND vtq._subscription_name(s) = d.name
-            )
-            WHEN 'schedule' THEN schedules -> d.name
-        END)), '{}')
-        FROM jsonb_each(declared) AS e, jsonb_to_record(e.value) AS d (type text, queue text, name text)
+        SELECT coalesce(jsonb_object_agg(e.key, e.value || jsonb_build_object('value', stored.value) || CASE
+            WHEN stored.value IS NULL AND d.type IN ('schedule', 'subscription') AND EXISTS (
+                SELECT FROM vtq._declaration AS m WHERE (m.queue, m.type, m.name) = (d.queue, d.type, d.name)
+            ) THEN jsonb '{"is_removed": true}'
+            ELSE '{}'
+        END), '{}')
+        FROM jsonb_each(declared) AS e, jsonb_to_record(e.value) AS d (type text, queue text, name text), LATERAL (
+            SELECT CASE d.type
+                WHEN 'queue' THEN (SELECT jsonb '{}' FROM vtq._queue AS q WHERE q.queue = d.queue)
+                WHEN 'option' THEN (
+                    SELECT jsonb_build_object(d.name, (defaults || q.options) -> d.name) FROM vtq._queue AS q WHERE q.queue = d.queue
+                )
+                WHEN 'subscription' THEN (
+                    SELECT vtq._delivery_value(s) FROM vtq._subscription AS s
+                    WHERE s.queue = d.queue AND s.pattern = split_part(d.name, ' ', 1) AND vtq._subscription_name(s) = d.name
+                )
+                WHEN 'schedule' THEN schedules -> d.name
+            END
+            -- This computes the value only once.
+            OFFSET 0
+        ) AS stored (value)
     );
 END;
 $$;
 
 -- vtq._record_declarations: marks the declared values that are now stored, and describes those that have changed.
 --   previous   vtq._stored_values from before they were written
---   returns  says · is_added: whether the object is new · is_queue_new: whether its queue is new too
+--   returns  says · is_added: whether the object is new, which a restored one is not · is_queue_new: whether its queue is new too
 --   writes   vtq._declaration and vtq._audit, if the session may
 CREATE OR REPLACE FUNCTION vtq._record_declarations(declared jsonb, previous jsonb)
 RETURNS TABLE (says text, is_added boolean, is_queue_new boolean)
@@ -82,6 +91,7 @@ DECLARE
         AND NOT current_setting('transaction_read_only')::boolean AND NOT vtq._is_subscriber(NULL);
     item record;
     old_value jsonb;
+    is_restored boolean;
 BEGIN
     -- The order prevents deadlocks between workers that start together.
     FOR item IN
@@ -97,11 +107,13 @@ BEGIN
         END IF;
         old_value := previous #> ARRAY[item.object, 'value'];
         CONTINUE WHEN old_value IS NULL OR vtq._is_same_value(old_value, item.value);
-        is_added := old_value = 'null';
+        is_restored := previous -> item.object ? 'is_removed';
+        is_added := old_value = 'null' AND NOT is_restored;
         is_queue_new := is_added AND (previous #> ARRAY[vtq._declared_object('queue', item.queue, ''), 'value'] = 'null') IS TRUE;
         CONTINUE WHEN is_added AND item.type = 'option';
         says := CASE
             WHEN is_added THEN format('added the %s', item.object)
+            WHEN is_restored THEN format('restored the %s, which had been removed', item.object)
             WHEN item.value = 'null' THEN format('removed the %s, which ran at %s', item.object, old_value -> 'cron')
             ELSE format(
                 'changed the %s: %s', CASE item.type WHEN 'option' THEN 'queue ' || item.queue ELSE item.object END,
@@ -121,6 +133,7 @@ $$;
 
 -- vtq._forget_declarations: deletes the old marks of schedules and subscriptions that no longer exist.
 --   writes   vtq._declaration
+-- A mark identifies an object that old code restores. That code may have run since long before the removal.
 CREATE OR REPLACE FUNCTION vtq._forget_declarations()
 RETURNS void
 LANGUAGE sql
@@ -129,7 +142,7 @@ AS $$
     DELETE FROM vtq._declaration AS m
     WHERE m.ctid = ANY (ARRAY(
         SELECT d.ctid FROM vtq._declaration AS d
-        WHERE d.declared_at < clock_timestamp() - vtq._deployment_time() AND CASE d.type
+        WHERE d.declared_at < clock_timestamp() - interval '1 year' AND CASE d.type
             WHEN 'schedule' THEN NOT EXISTS (SELECT FROM vtq._schedule AS s WHERE s.name = d.name AND s.queue = d.queue)
             WHEN 'subscription' THEN NOT EXISTS (
                 SELECT FROM vtq._subscription AS s
