@@ -57,3 +57,16 @@ def test_a_blocked_migration_names_the_session_and_has_a_timeout(url, app, pytho
             app.migrate(timeout=0.1)
         assert "error: " in finish(limited, 2)
     finish(waiting)
+
+
+def test_an_app_that_only_declares_a_job_is_not_told_to_reset_its_queue(url, db, caplog):
+    db.execute("""SELECT vtq.create_queue('reports', '{"max_in_flight": 2}')""")
+    app = vtq.App(url)
+    export = app.declare(queue="reports", kind="export")(lambda: None)
+
+    app.migrate()
+    assert "--unset" not in caplog.text
+
+    export.handler(lambda: None)
+    app.migrate()
+    assert "--unset" in caplog.text

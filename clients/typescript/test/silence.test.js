@@ -113,10 +113,15 @@ test('migrate rejects the options of a job that no send can use', async () => {
 test('migrate reports a queue option that the app no longer declares', async (t) => {
   await new App({ databaseUrl, queues: { limited: { rate: { limit: 1, interval: '1h' } } } }).migrate();
   const write = t.mock.method(process.stderr, 'write', () => true);
+  const printed = () => write.mock.calls.map((call) => call.arguments[0]).join('');
+  const app = new App({ databaseUrl, queues: { limited: {} } });
 
-  await new App({ databaseUrl, queues: { limited: {} } }).migrate();
+  await app.migrate();
+  assert.equal(printed(), '', 'without a handler, the queue may belong to another app');
 
-  assert.match(write.mock.calls.map((call) => call.arguments[0]).join(''), /queue `limited` .* rate/);
+  app.job('job', { queue: 'limited' }, () => {});
+  await app.migrate();
+  assert.match(printed(), /queue `limited` .* rate/);
 });
 
 test('a key function that returns undefined means no key', async () => {

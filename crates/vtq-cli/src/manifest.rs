@@ -212,7 +212,8 @@ impl Manifest {
         let before = taken_over::queues(vtq).await?;
         self.apply_schedules(vtq).await?;
         let after = taken_over::queues(vtq).await?;
-        Ok(taken_over::report(&before, &after, |queue| self.named_queues().any(|entry| entry.name == queue)))
+        let handled = self.handled_queues()?;
+        Ok(taken_over::report(&before, &after, |queue| handled.iter().any(|entry| entry.name == queue)))
     }
 
     /// Fails if no send could use the options of a job. Call it after [`apply_queues`](Self::apply_queues).
@@ -220,11 +221,11 @@ impl Manifest {
         jobs::check(&self.jobs, vtq).await
     }
 
-    /// Describes the options, schedules and subscriptions that the queues have, but the manifest does not.
+    /// Describes the options, schedules and subscriptions that the application's own queues have, but the manifest does not.
     pub(crate) async fn undeclared(&self, vtq: &Vtq) -> anyhow::Result<Vec<String>> {
-        let subscriptions = self.subscriptions.iter();
+        let (handled, subscriptions) = (self.handled_queues()?, self.subscriptions.iter());
         let declared = Declared {
-            queues: self.named_queues().map(|entry| (&*entry.name, entry.options.as_ref())).collect(),
+            queues: handled.iter().map(|entry| (&*entry.name, entry.options.as_ref())).collect(),
             schedules: self.schedules.iter().map(|(entry, _)| entry.name.as_str()).collect(),
             subscriptions: subscriptions
                 .map(|one| (&*one.queue, &*one.pattern, one.kind.as_deref()))
@@ -235,6 +236,13 @@ impl Manifest {
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Vec::new()),
             sentences => Ok(sentences?),
         }
+    }
+
+    /// Returns the named queues, except those to which the application only sends. Their settings belong to another one.
+    fn handled_queues(&self) -> anyhow::Result<Vec<&QueueEntry>> {
+        let kinds = self.kinds()?;
+        let has_handler = |name: &str| kinds.iter().any(|(pattern, _)| pattern.matches(name));
+        Ok(self.named_queues().filter(|entry| entry.kinds.is_none() || has_handler(&entry.name)).collect())
     }
 
     /// Returns the entries that are not patterns.

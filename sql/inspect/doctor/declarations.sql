@@ -119,7 +119,8 @@ BEGIN
         FROM vtq._worker AS w
         WHERE w.heartbeat_at > settled_at - w.poll_interval AND (
             queue = ANY (w.queues)
-            OR w.declared ?| ARRAY[object, vtq._declared_object('queue', queue, '')]
+            -- Declaring the queue does not count, because an application that only sends to it does that too.
+            OR w.declared ? object
             -- A worker of an earlier release may declare any queue.
             OR w.version ~ '^0[.][1-5][.]'
         )

@@ -84,7 +84,9 @@ class Registry:
         schedules: dict[str, dict[str, Any]] = {}
         for job in self._jobs.values():
             job._check()
-            kinds.setdefault(job.queue, []).append(job.kind)
+            handled = kinds.setdefault(job.queue, [])
+            if job._handlers:
+                handled.append(job.kind)
             if job._schedule:
                 schedule = job._manifest_schedule(job._schedule)
                 if schedules.setdefault(schedule["name"], schedule) is not schedule:

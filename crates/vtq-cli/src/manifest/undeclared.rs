@@ -10,7 +10,7 @@ const SHOWN_NAMES: usize = 10;
 
 /// What a manifest declares.
 pub(super) struct Declared<'a> {
-    /// The name and the options of each queue that is not a pattern.
+    /// The name and the options of each queue that the application processes.
     pub(super) queues: Vec<(&'a str, Option<&'a Map<String, Value>>)>,
     pub(super) schedules: Vec<&'a str>,
     /// The queue, pattern and kind of each subscription.

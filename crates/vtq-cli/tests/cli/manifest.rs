@@ -41,6 +41,22 @@ async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
 }
 
 #[tokio::test]
+async fn only_an_application_with_a_handler_is_told_to_remove_settings() {
+    let cli = Cli::with_queues(&[]).await;
+    let owner = json!({
+        "protocol": 2,
+        "queues": [{"name": "reports", "kinds": ["k"], "options": {"max_in_flight": 2}}],
+        "subscriptions": [{"queue": "reports", "pattern": "a.*", "kind": "k"}],
+        "schedules": [{"name": "nightly", "cron": "@daily", "queue": "reports", "kind": "k", "payload": "1"}]
+    });
+    let with_handler_in = |queue: &str| json!({"protocol": 2, "queues": [{"name": "reports", "kinds": []}, {"name": queue, "kinds": ["k"]}]});
+    migrate(&cli, &owner, 0);
+
+    assert_eq!(migrate(&cli, &with_handler_in("mails"), 0), "");
+    assert_eq!(migrate(&cli, &with_handler_in("rep*"), 0).lines().count(), 3);
+}
+
+#[tokio::test]
 async fn schedule_that_is_taken_from_another_application_is_reported() {
     let cli = Cli::with_queues(&[]).await;
     let manifest = |queue: &str, other: &str| {

@@ -129,6 +129,36 @@ async fn restored_declarations_are_reported_but_not_the_schedule_of_a_tenant() {
 }
 
 #[tokio::test]
+async fn worker_warns_when_it_restores_what_was_removed() {
+    let site = Site::new("{}").await;
+    let first = stop(site.run(&version(1)).await).await;
+    site.sql("UPDATE vtq._declaration SET declared_at = declared_at - interval '30 days'").await;
+    site.sql("SELECT vtq.schedule_remove('invoice'), vtq.unsubscribe('q', 'a.*', 'a')").await;
+    site.deploy(&json!({"protocol": 2, "queues": [{"name": "q", "kinds": ["a"]}]})).await;
+
+    let second = stop(site.run(&version(1)).await).await;
+
+    for object in ["schedule invoice", "subscription a.*"] {
+        let warns = |log: &str| log.lines().any(|line| line.contains(" warn ") && line.contains(object));
+        assert!(!warns(&first) && warns(&second), "{first}{second}");
+    }
+}
+
+#[tokio::test]
+async fn worker_that_only_sends_to_a_queue_says_nothing_about_its_settings() {
+    let site = Site::new("{}").await;
+    let schedule =
+        json!({"name": "nightly", "cron": "@yearly", "queue": "other", "kind": "a", "payload": "1"});
+    let queue = json!({"name": "other", "kinds": ["a"], "options": {"max_in_flight": 2}});
+    site.deploy(&json!({"protocol": 2, "queues": [queue], "schedules": [schedule]})).await;
+
+    let queues = json!([{"name": "q", "kinds": ["a"]}, {"name": "other", "kinds": []}]);
+    let _sender = site.run(&json!({"protocol": 2, "queues": queues})).await;
+
+    assert_eq!(site.differing_later().await, [""; 0]);
+}
+
+#[tokio::test]
 async fn restricted_worker_is_compared_unless_the_declarations_of_another_are_unknown() {
     let site = Site::new("{}").await;
     let (role, url) = site.role().await;
