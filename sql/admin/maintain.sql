@@ -4,8 +4,8 @@
 --   queue    queue name
 --   returns  {"ran", "partitions_dropped", "attempts_removed", "dead_removed", "compacted", "compaction"}, and "errors"
 --            with the message of each step that failed, and "results_expired" if any were.
---            "has_more" is present if a step has reached its limit. ran is false
---            when another session is maintaining the queue
+--            "has_more" is present if a step has reached its limit, with "is_only_checking" if nothing is left but
+--            unfinished batches to check. ran is false when another session is maintaining the queue
 --   writes   the tables of the queue, vtq._queue, and the shared tables whose rows expire
 --   raises   VT001; 42501 for a role that neither owns the queue nor may work in it; 25006 in a read-only transaction
 -- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in
@@ -51,6 +51,11 @@ BEGIN
         END;
     END LOOP;
     IF '10000' IN (report -> 'attempts_removed', report -> 'dead_removed', report -> 'results_expired') THEN
+        report := report || '{"has_more": true}';
+    END IF;
+    IF report ? 'has_more' THEN
+        report := report - 'is_only_checking';
+    ELSIF report ? 'is_only_checking' THEN
         report := report || '{"has_more": true}';
     END IF;
     errors := coalesce(report -> 'errors', errors);
@@ -99,6 +104,8 @@ BEGIN
         WHEN 'batches' THEN
             IF vtq._maintain_batches_v2(queue) THEN
                 RETURN '{"has_more": true}';
+            ELSIF vtq._may_finish() AND vtq._take_cursor(queue, 'batches') > 0 THEN
+                RETURN '{"is_only_checking": true}';
             END IF;
         WHEN 'backlog' THEN
             PERFORM vtq._sample_backlog(queue);

@@ -11,7 +11,7 @@ use crate::support::per_queue::{NO_QUEUES, QueueErrors, queues};
 /// The counts in a report. A caller repeats the command while one of them is `FULL`.
 const COUNTS: [&str; 4] = ["partitions_dropped", "attempts_removed", "dead_removed", "results_expired"];
 const FULL: u64 = 10_000;
-/// One call expires 1,000 batches.
+/// One call expires 1,000 batches, and checks as many unfinished ones.
 const MAX_CALLS: usize = 10;
 
 pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) -> anyhow::Result<Exit> {
@@ -38,6 +38,9 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
             // A broken pipe is returned last, so that the remaining queues are still maintained.
             printed = printed.and(output.line(&sentence(name, &done)));
         }
+        if done.contains_key("has_more") {
+            output.advise(&format!("queue `{name}` has more to maintain: run the command again"));
+        }
         done.insert("queue".into(), name.into());
         documents.push(done);
     }
@@ -58,6 +61,7 @@ async fn maintain(queue: &Queue) -> vtq::Result<Map<String, Value>> {
         if COUNTS.iter().any(|key| count(&done, key) >= FULL) || done.remove("has_more").is_none() {
             break;
         }
+        done.remove("is_only_checking");
         for (key, value) in queue.maintain().await? {
             if COUNTS.contains(&key.as_str()) {
                 let total = count(&done, &key) + value.as_u64().unwrap_or(0);

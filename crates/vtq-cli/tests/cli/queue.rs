@@ -291,6 +291,18 @@ async fn maintenance_prints_either_text_or_json() {
 }
 
 #[tokio::test]
+async fn maintenance_checks_more_unfinished_batches_than_one_call_does() {
+    let cli = Cli::with_queues(&["q"]).await;
+    cli.sql("SELECT vtq.fan_out('q', '{1}') FROM generate_series(1, 1100)").await;
+    cli.sql("SELECT vtq.read('q', '1 hour', 1100); SELECT vtq.ack('q', '{1100}', '{1}')").await;
+
+    let report = cli.run(&["maintain", "--json"]).json();
+
+    assert_eq!((report[0].get("has_more"), report[0].get("is_only_checking")), (None, None));
+    assert_eq!(cli.sql("SELECT count(kept_until) FROM vtq._batch").await, "1");
+}
+
+#[tokio::test]
 async fn maintenance_expires_more_batches_than_one_call_does() {
     let cli = Cli::with_queues(&["q"]).await;
     cli.sql("SELECT vtq.fan_out('q', '{1}') FROM generate_series(1, 1001)").await;

@@ -209,7 +209,8 @@ async fn run_batches(
     for _ in 0..BATCHES {
         let done = client.bounded(limit, WHAT, maintain::maintain(client, name)).await?;
         failed_steps = done.get("errors").and_then(Value::as_object).map(describe);
-        let has_more = done.get("has_more").is_some();
+        // The next round continues the check of unfinished batches, so that many of them do not make each round slower.
+        let has_more = done.get("has_more").is_some() && done.get("is_only_checking").is_none();
         if !has_more || begin_until.is_some_and(|until| Instant::now() >= until) {
             break;
         }

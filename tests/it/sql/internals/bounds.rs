@@ -157,8 +157,9 @@ async fn maintenance_finishes_a_batch_behind_unfinished_ones_and_expires_all_in_
     s.run("SELECT vtq.ack('q', '{1100}', '{1}')").await;
     let ended = "SELECT count(*) FROM vtq._batch WHERE kept_until IS NOT NULL";
 
-    maintain(&s).await;
-    maintain(&s).await;
+    let report: serde_json::Value = s.value("SELECT vtq.maintain('q')").await;
+    assert!(report["has_more"] == true && report["is_only_checking"] == true, "{report}");
+    assert!(!maintain(&s).await);
     assert_eq!(s.value::<i64>(ended).await, 1);
 
     s.run("SELECT vtq.ack('q', array_agg(msg_id), array_agg(read_ct)) FROM vtq.q").await;
