@@ -25,6 +25,8 @@ mod order;
 #[cfg(feature = "chaos")]
 mod patroni;
 #[cfg(feature = "chaos")]
+mod pipelines;
+#[cfg(feature = "chaos")]
 mod pooler;
 mod process;
 mod producer;

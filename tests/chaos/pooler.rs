@@ -10,6 +10,7 @@ use vtq::{
 use vtq_tests::{Pooler, connect, pgmq_itself, wait_until};
 
 use crate::harness::{NEVER, RECOVERY, Stage, options, short_lease};
+use crate::pipelines::PipelineCounter;
 use crate::producer::{Load, Producer, send_one};
 use crate::verdict::Doubles;
 use crate::work::Fate;
@@ -283,14 +284,35 @@ async fn worker_listens_through_a_pooler_in_session_mode() {
     stage.workers.remove(0).stop().await;
 }
 
+/// Makes the next migration build an index of a large table.
+const OUTDATE: &str = "SELECT vtq.send_batch('q', array_fill(to_jsonb(repeat('x', 500)), '{3000}'));
+    DROP INDEX vtq._q_members;
+    UPDATE vtq._migration SET checksum = 'older' WHERE version = 0";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_behind_a_pooler_pipelines_no_transactions() {
+    let stage = Stage::new("pooled migration", QueueOptions::new()).await;
+    let client = connect(&stage.cluster.url()).await;
+    client.batch_execute(OUTDATE).await.unwrap();
+    client.batch_execute("ALTER ROLE postgres SET statement_timeout = '2min'").await.unwrap();
+    let pooler = Pooler::start(&stage.cluster, "transaction", 3).await;
+    let proxy = PipelineCounter::start(pooler.port()).await;
+    let vtq = Vtq::connect(&proxy.url()).await.unwrap();
+
+    vtq.migrate().await.unwrap();
+    // A migration that installs nothing checks its queues in another way.
+    vtq.migrate().await.unwrap();
+
+    client.batch_execute("SELECT 'vtq._q_members'::regclass").await.unwrap();
+    assert_eq!(proxy.count(), 0);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn index_build_behind_a_pooler_outlasts_the_limits_of_the_role() {
     let stage = Stage::new("pooled index build", QueueOptions::new()).await;
     let client = connect(&stage.cluster.url()).await;
-    let outdate = "SELECT vtq.send_batch('q', array_fill(to_jsonb(repeat('x', 500)), '{3000}')); DROP INDEX vtq._q_members;
-        UPDATE vtq._migration SET checksum = 'older' WHERE version = 0";
-    client.batch_execute(outdate).await.unwrap();
-    let sender = connect(&stage.cluster.url()).await;
+    client.batch_execute(OUTDATE).await.unwrap();
+    let (sender, reader) = (connect(&stage.cluster.url()).await, connect(&stage.cluster.url()).await);
     client
         .batch_execute(
             "ALTER ROLE postgres SET statement_timeout = '1s'; ALTER ROLE postgres SET lock_timeout = '1s'",
@@ -299,14 +321,18 @@ async fn index_build_behind_a_pooler_outlasts_the_limits_of_the_role() {
         .unwrap();
     let pooler = Pooler::start(&stage.cluster, "transaction", 3).await;
     sender.batch_execute("BEGIN; SELECT vtq.send('q', '1')").await.unwrap();
+    reader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.unwrap();
     let vtq = Vtq::connect(&pooler.url()).await.unwrap();
 
     let migration = tokio::spawn(async move { vtq.migrate().await });
 
+    let has_failed = async || stage.cluster.log_tail(200).contains("STATEMENT:  CREATE INDEX CONC");
+    wait_until(RECOVERY, "the limit to stop a build", has_failed).await;
+    sender.batch_execute("COMMIT").await.unwrap();
     let building = "SELECT FROM pg_stat_activity WHERE query ~ '^CREATE INDEX CONC' AND state = 'active' AND query_start < now() - interval '2 s'";
     wait_until(RECOVERY, "a long build", async || !client.query(building, &[]).await.unwrap().is_empty())
         .await;
-    sender.batch_execute("COMMIT").await.unwrap();
+    reader.batch_execute("COMMIT").await.unwrap();
     migration.await.unwrap().unwrap();
     let mut sessions = Vec::new();
     for _ in 0..3 {

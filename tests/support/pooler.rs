@@ -95,6 +95,11 @@ impl Pooler {
         pooler
     }
 
+    /// Returns the port that clients connect to.
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// Returns the URL that clients connect to.
     pub fn url(&self) -> String {
         format!("postgresql://postgres@127.0.0.1:{}/postgres", self.port)

@@ -7,6 +7,7 @@ mod file;
 pub(crate) mod functions;
 mod history;
 pub(crate) mod import;
+mod limits;
 mod options;
 mod owner;
 mod pgmq;

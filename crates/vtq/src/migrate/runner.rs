@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{OptionFuture, join, join_all, join3};
+use futures_util::future::{OptionFuture, join, join_all};
 use tokio::time::sleep;
 use tokio_postgres::Transaction;
-use vtq_connect::is_direct;
 
 use super::abandon::{ABANDON_AFTER, abandon_sql};
 use super::functions::parse_definitions;
 use super::history::{lock_sql, newest_known};
+use super::limits;
 use super::options::MigrateOptions;
 use super::owner::Owner;
 use super::report::MigrateReport;
@@ -22,9 +22,6 @@ use crate::sql::call;
 
 const DEADLOCK_DETECTED: &str = "40P01";
 const ADMIN_SHUTDOWN: &str = "57P01";
-/// The limits of a role that would stop an index build. A null value restores the role's default.
-const SET_LIMITS: &str = "SELECT pg_catalog.set_config(name, {value}, false) FROM pg_catalog.pg_settings \
-    WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'default_transaction_read_only')";
 /// The pause after a lock timeout, in which the sends that have waited catch up. It doubles up to the maximum.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(2));
 /// How often the tables are inspected. Queues that are created or renamed in the meantime need another round.
@@ -40,6 +37,8 @@ pub(super) struct Runner<'a> {
     owner: Option<Owner>,
     waits: Waits<'a>,
     report: MigrateReport,
+    /// Whether a limit of the role has stopped an index build, so that later ones must lift it.
+    lifts_limits: bool,
 }
 
 impl<'a> Runner<'a> {
@@ -49,7 +48,7 @@ impl<'a> Runner<'a> {
         let (waits, report) = (Waits::new(vtq, options), MigrateReport::new(newest_known()));
         let client = vtq.session().await?;
         let owner = Owner::load(&client, options.is_pgmq_wanted).await?;
-        Ok(Self { vtq, client, options, owner, waits, report })
+        Ok(Self { vtq, client, options, owner, waits, report, lifts_limits: false })
     }
 
     pub(super) fn client(&self) -> &CachingClient {
@@ -233,13 +232,33 @@ impl<'a> Runner<'a> {
     async fn build(&mut self, step: &Step, statement: &str, pid: i32) -> Result<()> {
         let what = step.describe();
         (self.options.on_progress)(&format!("starting to {what} without blocking writes"));
-        tokio::select! {
-            built = without_limits(&self.client, statement) => match built.map_err(|error| Error::db(&what, &error)) {
-                // The queue was dropped, which the next attempt finds.
-                Err(error) if error.is_missing_relation() => Ok(()),
-                built => built,
-            },
-            error = self.waits.supervise(pid, &what) => Err(error),
+        let failed = |error| Error::db(&what, &error);
+        let limit = limits::shortest(&self.client).await.map_err(failed)?.filter(|_| !self.lifts_limits);
+        let began = Instant::now();
+        let building = async {
+            match self.lifts_limits {
+                true => limits::run_without(&self.client, statement).await,
+                false => self.client.batch_execute(statement).await,
+            }
+        };
+        let built = tokio::select! {
+            built = building => built.map_err(failed),
+            error = self.waits.supervise(pid, &what) => return Err(error),
+        };
+        match built {
+            // The queue was dropped, which the next attempt finds.
+            Err(error) if error.is_missing_relation() => Ok(()),
+            Err(_) if limit.is_some_and(|limit| began.elapsed() >= limit) => {
+                (self.options.on_progress)(
+                    "a limit of the role has stopped the build; repeating it without limits. \
+                    If the pooler is not PgBouncer, migrate on a direct connection instead",
+                );
+                self.lifts_limits = true;
+                // `transaction_timeout` ends the session.
+                self.client = self.vtq.session().await?;
+                Ok(())
+            }
+            built => built,
         }
     }
 }
@@ -251,20 +270,4 @@ async fn begin_step(tx: &Transaction<'_>, settings: &str, owner: Option<&Owner>,
     let take_over = OptionFuture::from(owner.map(|owner| owner.take_over(tx, step)));
     let (locked, taken_over) = join(step::run(tx, &statements), take_over).await;
     locked.and(taken_over.unwrap_or(Ok(())))
-}
-
-/// Runs a statement that allows no transaction, and therefore no SET LOCAL, without the limits of the role.
-///
-/// A direct connection has none. Behind a pooler, the statement is sent between the two that lift and restore them.
-/// PgBouncer keeps a session for its client until all three are answered. The pause lets the others arrive in time.
-async fn without_limits(client: &CachingClient, statement: &str) -> Result<(), tokio_postgres::Error> {
-    if is_direct(client).await? {
-        return client.batch_execute(statement).await;
-    }
-    let lift = format!("{}; SELECT pg_catalog.pg_sleep(0.1)", SET_LIMITS.replace("{value}", "'0'"));
-    let restore = SET_LIMITS.replace("{value}", "NULL");
-    let (lifted, answer, restored) =
-        join3(client.batch_execute(&lift), client.batch_execute(statement), client.batch_execute(&restore))
-            .await;
-    lifted.and(answer).and(restored)
 }
