@@ -7,7 +7,6 @@ mod cmd;
 mod development;
 mod environment;
 mod exit;
-#[cfg(target_os = "linux")]
 mod huge_pages;
 mod input;
 mod interrupt;
@@ -37,8 +36,6 @@ use crate::output::{BrokenPipe, clean_lines, print, print_error};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    #[cfg(target_os = "linux")]
-    huge_pages::restore();
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     name_service::use_built_in_sources();
     panic::set_hook(Box::new(|panic| {
@@ -55,6 +52,10 @@ fn start() -> Exit {
         Ok(args) => args,
         Err(usage) => return print_usage(&usage),
     };
+    // These commands start PostgreSQL and the user's programs.
+    if matches!(args.command, Command::Dev(_) | Command::Demo(_)) {
+        huge_pages::restore();
+    }
     log::start(&args.global);
     let runtime = match runtime(&args.command) {
         Ok(runtime) => runtime,

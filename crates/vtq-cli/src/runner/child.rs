@@ -20,7 +20,7 @@ use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
 use super::guard::Guard;
-use crate::traceparent;
+use crate::{huge_pages, traceparent};
 
 /// How often to check whether a group has exited. The kernel only reports the exit of its leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -64,7 +64,7 @@ impl Groups {
         if let Some(fd) = &passed {
             fcntl(fd, FcntlArg::F_SETFD(FdFlag::empty()))?;
         }
-        let child = command.spawn();
+        let child = huge_pages::pass_on(|| command.spawn());
         drop(passed);
         let child = child?;
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw);

@@ -182,6 +182,26 @@ async fn command_that_cannot_be_started_costs_no_attempt() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
+async fn worker_has_no_huge_pages_before_or_after_it_starts_a_command() {
+    use vtq_tests::wait_until;
+
+    use crate::worker::LIMIT;
+
+    let world = World::new().await;
+    let worker = world.start(&["--exec", "echo done > ran"]);
+    let status = format!("/proc/{}/status", worker.pid());
+    let are_disabled = async || fs::read_to_string(&status).unwrap().contains("THP_enabled:\t0");
+    wait_until(LIMIT, "the worker", async || world.count("vtq._worker").await == 1).await;
+    assert!(are_disabled().await);
+
+    world.send("1").await;
+    world.wait_for_words("ran", 1).await;
+
+    wait_until(LIMIT, "huge pages to be disabled again", are_disabled).await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
 async fn command_inherits_no_setting_that_the_worker_made_for_itself() {
     let world = World::new().await;
     world.send("1").await;

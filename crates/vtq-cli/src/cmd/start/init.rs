@@ -20,6 +20,7 @@ use tokio::task::JoinSet;
 
 use crate::args::start::StartArgs;
 use crate::exit::Exit;
+use crate::huge_pages;
 use vtq::signals::{catch, given};
 
 /// The signals that stop the worker.
@@ -46,7 +47,7 @@ pub(super) async fn run(forwarded: &[Signal]) -> anyhow::Result<Exit> {
     for name in STOP_SIGNALS.into_iter().filter(|name| !forwarded.contains(name)) {
         signals.push((name, catch(SignalKind::from_raw(name as i32)).context("cannot catch signals")?));
     }
-    let worker = start().context("cannot start the worker as a child of process 1")?;
+    let worker = huge_pages::pass_on(start).context("cannot start the worker as a child of process 1")?;
     // The worker must inherit these as ignored, so that they do not stop it.
     for &name in forwarded {
         signals
