@@ -27,7 +27,7 @@ pub(crate) use self::text::{
     wait_reason,
 };
 use crate::args::{Color, Global};
-use crate::environment::is_set;
+use crate::environment::{is_set, variable};
 
 /// The output settings.
 #[derive(Debug, Clone, Copy)]
@@ -128,7 +128,8 @@ impl Output {
 
     /// Starts a table that is redrawn in place.
     pub(crate) fn live_table(self) -> LiveTable {
-        LiveTable::start(io::stdout().is_terminal() && !self.is_json, self.layout, self.is_coloured)
+        let is_in_place = io::stdout().is_terminal() && accepts_escapes() && !self.is_json;
+        LiveTable::start(is_in_place, self.layout, self.is_coloured)
     }
 
     /// Prints a result as a line or as JSON. `--quiet` does not suppress it.
@@ -183,7 +184,7 @@ impl Output {
 
     /// Tells whether to show progress: on a terminal, unless `--quiet` is given.
     pub(crate) fn shows_progress(self) -> bool {
-        !self.is_quiet && io::stderr().is_terminal()
+        !self.is_quiet && io::stderr().is_terminal() && accepts_escapes()
     }
 }
 
@@ -192,6 +193,11 @@ pub(crate) fn is_coloured(when: Color, is_terminal: bool) -> bool {
     match when {
         Color::Always => true,
         Color::Never => false,
-        Color::Auto => is_terminal && !is_set("NO_COLOR"),
+        Color::Auto => is_terminal && accepts_escapes() && !is_set("NO_COLOR"),
     }
+}
+
+/// Tells whether the terminal, if there is one, can show colours and move its cursor.
+pub(crate) fn accepts_escapes() -> bool {
+    variable("TERM").is_none_or(|term| term != "dumb")
 }

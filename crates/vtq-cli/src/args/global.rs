@@ -63,7 +63,7 @@ pub(crate) struct Global {
     pub(crate) verbose: u8,
     /// When to use color
     ///
-    /// `auto`: on a terminal, unless NO_COLOR is set.
+    /// `auto`: on a terminal, unless NO_COLOR is set or TERM is `dumb`.
     #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
     pub(crate) color: Color,
     /// The name of the command.

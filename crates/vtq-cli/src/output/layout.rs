@@ -5,6 +5,8 @@ use std::io::{self, IsTerminal};
 use chrono::{DateTime, Utc};
 use terminal_size::terminal_size_of;
 
+use crate::environment::variable;
+
 /// The width of a terminal that reports none.
 const DEFAULT_WIDTH: usize = 80;
 
@@ -29,7 +31,12 @@ impl Layout {
     }
 }
 
+/// `COLUMNS` overrides the width of a terminal, but does not affect piped output.
 fn terminal_width() -> Option<usize> {
-    let width = || terminal_size_of(io::stdout()).map_or(DEFAULT_WIDTH, |(width, _)| width.0.into());
-    io::stdout().is_terminal().then(width)
+    if !io::stdout().is_terminal() {
+        return None;
+    }
+    let wanted = variable("COLUMNS").and_then(|text| text.parse::<u16>().ok()).filter(|width| *width > 0);
+    let width = wanted.or_else(|| terminal_size_of(io::stdout()).map(|(width, _)| width.0));
+    Some(width.map_or(DEFAULT_WIDTH, usize::from))
 }

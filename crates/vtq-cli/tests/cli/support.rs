@@ -63,12 +63,30 @@ impl Cli {
 
     /// Does the same on a terminal of this width.
     pub(crate) fn run_in_columns(&self, width: u16, args: &[&str]) -> String {
+        self.run_on_terminal_with(width, &[], args)
+    }
+
+    /// Does the same with these environment variables.
+    pub(crate) fn run_on_terminal_with(
+        &self,
+        width: u16,
+        variables: &[(&str, &str)],
+        args: &[&str],
+    ) -> String {
         let size = Winsize { ws_row: 50, ws_col: width, ws_xpixel: 0, ws_ypixel: 0 };
         let terminal = openpty(&size, None).unwrap();
         // Other tests' processes must not inherit the terminal, and only a clone is closed on exec.
         let (mut screen, output) = (File::from(terminal.master), terminal.slave.try_clone().unwrap());
         drop(terminal.slave);
-        let mut child = self.command(args).env_remove("NO_COLOR").stdout(output).spawn().unwrap();
+        let mut command = self.command(args);
+        command
+            .env_remove("NO_COLOR")
+            .env_remove("COLUMNS")
+            .env("TERM", "xterm")
+            .envs(variables.iter().copied());
+        let mut child = command.stdout(output).spawn().unwrap();
+        // The output ends only when this process has closed its copy of the terminal.
+        drop(command);
         let mut shown = Vec::new();
         // Linux reports the end of a terminal's output as an error.
         let _ = screen.read_to_end(&mut shown);

@@ -237,3 +237,29 @@ async fn short_help_of_start_fits_one_screen() {
         assert_eq!(long.matches(text).count(), 1, "{long}");
     }
 }
+
+#[tokio::test]
+async fn dumb_terminal_gets_no_colours_unless_they_are_requested() {
+    let cli = Cli::with_queues(&["q"]).await;
+    let is_coloured =
+        |term, args: &[&str]| cli.run_on_terminal_with(80, &[("TERM", term)], args).contains('\u{1b}');
+
+    assert!(is_coloured("xterm", &["queues"]));
+    assert!(!is_coloured("dumb", &["queues"]));
+    assert!(is_coloured("dumb", &["queues", "--color=always"]));
+}
+
+#[tokio::test]
+async fn columns_overrides_the_width_of_a_terminal_but_not_piped_output() {
+    let cli = Cli::with_queues(&[LONG]).await;
+    let table = |width, columns| cli.run_on_terminal_with(width, &[("COLUMNS", columns)], &["queue", "list"]);
+    let mut piped = cli.command(&["queue", "list"]);
+    piped.env("COLUMNS", "50");
+
+    assert_ne!(table(200, ""), table(50, ""));
+    assert_eq!(table(200, "50"), table(50, ""));
+    for invalid in ["0", "-1", "wide"] {
+        assert_eq!(table(200, invalid), table(200, ""));
+    }
+    assert_eq!(crate::support::run(piped).stdout(), cli.run(&["queue", "list"]).stdout());
+}

@@ -1,7 +1,6 @@
 //! Prints the demo's progress to standard error, as a bar on a terminal and as plain lines otherwise.
 
 use std::cell::Cell;
-use std::env;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use vtq::admin::Metrics;
 
 use crate::args::Global;
-use crate::output::{clean, clean_lines, is_coloured};
+use crate::output::{accepts_escapes, clean, clean_lines, is_coloured};
 use crate::support::metrics::live_count;
 
 /// Prints the demo's progress.
@@ -25,8 +24,7 @@ pub(super) struct Progress {
 impl Progress {
     /// Detects whether standard error is a terminal.
     pub(super) fn new(global: &Global) -> Self {
-        let is_terminal =
-            std::io::stderr().is_terminal() && env::var_os("TERM").is_none_or(|term| term != "dumb");
+        let is_terminal = std::io::stderr().is_terminal() && accepts_escapes();
         let bar = if is_terminal && !global.quiet { ProgressBar::no_length() } else { ProgressBar::hidden() };
         Self {
             bar,
