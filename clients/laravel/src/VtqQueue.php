@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel;
 
+use Closure;
 use Illuminate\Contracts\Queue\ClearableQueue;
 use Illuminate\Contracts\Queue\Queue as QueueContract;
 use Illuminate\Events\CallQueuedListener;
@@ -31,9 +32,15 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
 
     private ?Lease $lastLease = null;
 
-    /** @param array<string, mixed> $config */
-    public function __construct(public readonly Database $database, array $config)
-    {
+    /**
+     * @param array<string, mixed> $config
+     * @param (Closure(Consumer):void)|null $beforePop
+     */
+    public function __construct(
+        public readonly Database $database,
+        array $config,
+        private readonly ?Closure $beforePop = null,
+    ) {
         $this->dispatchAfterCommit = (bool) ($config['after_commit'] ?? false);
         $this->settings = new Settings($config);
         $this->producer = new Producer($database, $this->settings);
@@ -100,6 +107,7 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
 
     public function pop(mixed $queue = null): ?VtqJob
     {
+        $this->beforePop?->__invoke($this->consumer);
         $name = $this->getQueue($queue);
         $next = $this->consumer->next(QueueName::inVtq($name));
         if ($next === null) {

@@ -32,7 +32,7 @@ use Illuminate\Support\ServiceProvider;
  */
 final class VtqServiceProvider extends ServiceProvider implements ConnectorInterface
 {
-    /** @var list<Consumer> */
+    /** @var array<int, Consumer> those that have read a queue. Octane connects again for each request. */
     private array $consumers = [];
 
     private Connections $connections;
@@ -75,10 +75,14 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
     public function connect(array $config): VtqQueue
     {
         $name = $config['connection'] ?? null;
-        $driver = new VtqQueue(new Database($name ? DB::connection($name) : $this->connections->forQueue()), $config);
-        $this->consumers[] = $driver->consumer;
+        $database = new Database($name ? DB::connection($name) : $this->connections->forQueue());
 
-        return $driver;
+        return new VtqQueue($database, $config, $this->addConsumer(...));
+    }
+
+    private function addConsumer(Consumer $consumer): void
+    {
+        $this->consumers[spl_object_id($consumer)] = $consumer;
     }
 
     private function noteCommand(CommandStarting $event): void

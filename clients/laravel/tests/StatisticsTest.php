@@ -4,12 +4,15 @@ declare(strict_types=1);
 
 namespace Vtq\Laravel\Tests;
 
+use Illuminate\Queue\QueueManager;
 use Illuminate\Support\Facades\DB;
 use Illuminate\Support\Facades\Queue;
 use Symfony\Component\Process\Process;
 use Vtq\Laravel\Tests\Jobs\Nothing;
 use Vtq\Laravel\Tests\Jobs\Probe;
 use Vtq\Laravel\Tests\Support\Scenario;
+use Vtq\Laravel\VtqServiceProvider;
+use WeakReference;
 
 final class StatisticsTest extends Scenario
 {
@@ -32,6 +35,20 @@ final class StatisticsTest extends Scenario
         $this->artisan('queue:work', '--stop-when-empty', '--sleep=0');
 
         $this->assertSame([Nothing::class . ' 1 0 0', Probe::class . ' 0 0 1'], $this->counts());
+    }
+
+    public function testAConnectionThatOnlyDispatchesLeavesNoConsumerBehind(): void
+    {
+        // Octane makes a new connection for each request.
+        $manager = new QueueManager(app());
+        $manager->addConnector('vtq', fn () => app()->getProvider(VtqServiceProvider::class));
+        $manager->connection('vtq')->push(new Nothing());
+        $consumer = WeakReference::create($manager->connection('vtq')->consumer);
+
+        unset($manager);
+        gc_collect_cycles();
+
+        $this->assertTrue($consumer->get() === null);
     }
 
     public function testAWorkerRunsOnASchemaThatTakesNoReports(): void
