@@ -7,7 +7,11 @@ use vtq::{Error, ErrorKind};
 
 use crate::args::{CHOOSE_ONE, Global, NO_DATABASE};
 use crate::development;
+use crate::environment::variable;
 use crate::output::clean;
+
+/// The variable with which a framework's package names its command for migrations.
+pub(crate) const MIGRATE_COMMAND: &str = "VTQ_MIGRATE_COMMAND";
 
 /// The timeout for looking up a similar queue name.
 const HINT_LIMIT: Duration = Duration::from_secs(3);
@@ -33,6 +37,12 @@ pub(crate) async fn sentence(global: &Global, error: &anyhow::Error) -> String {
 
 /// Joins an error with its causes. A cause that an error quotes by itself is not repeated.
 pub(crate) fn chain(error: &anyhow::Error) -> String {
+    let is_unmigrated = |cause: &Error| cause.kind() == ErrorKind::NotMigrated;
+    if error.chain().filter_map(|cause| cause.downcast_ref()).any(is_unmigrated)
+        && let Some(command) = variable(MIGRATE_COMMAND)
+    {
+        return clean(&format!("the database has no vtq schema, or an older one: run `{command}`"));
+    }
     vtq::join_causes(error.chain().map(|cause| clean(&cause.to_string())))
 }
 

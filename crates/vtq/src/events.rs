@@ -97,6 +97,7 @@ catalog! {
         STARTED: "started", Info, [worker, serves],
             { "worker" [" {worker}"] " started" [" with {handler} for queues {queues} (queues: concurrency)"] };
         HTTP: "http", Info, [], "web server is listening";
+        HTTP_DELAYED: "http_delayed", Info, [], "web server waits for its port, after a restart of Puma";
         ASLEEP: "asleep", Debug, [], "idle; waiting for messages";
         SIGNAL: "signal", Info, [signal], "worker has received a signal to stop";
         STOPPING: "stopping", Info, [running], { "stopping: reading no more messages" [", {running} running"] };
@@ -112,7 +113,7 @@ catalog! {
         MANIFEST_NOT_APPLIED: "manifest_not_applied", Warn, [], "worker may not apply what the application declares";
         DECLARATION_ADDED: "declaration_added", Info, [], "starting worker has added a queue, a subscription or a schedule";
         DECLARATION_CHANGED: "declaration_changed", Warn, [],
-            "starting worker has changed a stored option, subscription or schedule",
+            "starting worker has changed a stored option, subscription or schedule, or restored a removed one",
             "In Rust, `create` logs it";
         RELOADING: "reloading", Info, [], "a source file has changed, so the worker restarts";
         RELOAD_WAITING: "reload_waiting", Warn, [], "worker has failed, and waits for a source file to change";
@@ -271,6 +272,8 @@ catalog! {
             "a SQLAlchemy session has closed without a commit, and jobs were its only writes";
         UNIQUE_KEY_SHARED: "unique_key_shared", Warn, [queue, kind, msg_id, other_kind, outcome],
             "a sender has met the unique key of another kind of job";
+        FIRST_QUEUE_ONLY: "first_queue_only", Warn, [queue, kind, operation],
+            "a call for all matching jobs covers only the first of their queues";
         KEY_PROPERTY_MISSING: "key_property_missing", Warn, [kind, option, property],
             "a TypeScript key function has put a property that the payload lacks into its key";
         GENERATOR_HANDLER: "generator_handler", Warn, [kind],

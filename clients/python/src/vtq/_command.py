@@ -43,7 +43,7 @@ def process_flags(parsed: Mapping[str, Any]) -> list[str]:
     return flags + [f"--{name}" for name in ("preload", "reload") if parsed.get(name)]
 
 
-def start(app: App, options: WorkerOptions) -> None:
+def start(app: App, options: WorkerOptions, migrate_command: str = "python -m vtq migrate MODULE") -> None:
     """Becomes the engine, or runs jobs until the engine dismisses this handler process."""
     _greenlets.check(watches_signals=True)
     app = app._adapted()
@@ -51,7 +51,8 @@ def start(app: App, options: WorkerOptions) -> None:
     descriptor = os.environ.pop("VTQ_SOCKET_FD", None)
     if descriptor is None:
         flags = [argument for argument in arguments if argument != _preload.FLAG]
-        _engine.become_engine(app._connection_string(), flags, _preload.engine_variables(arguments))
+        variables = {**_preload.engine_variables(arguments), "VTQ_MIGRATE_COMMAND": migrate_command}
+        _engine.become_engine(app._connection_string(), flags, variables)
     connection = socket.socket(fileno=int(descriptor))
     connection.set_inheritable(False)
     if isinstance(sys.stdout, io.TextIOWrapper):

@@ -2,6 +2,7 @@
 
 mod declare;
 mod events;
+mod http;
 mod init;
 mod login;
 mod otlp;

@@ -26,6 +26,8 @@ mod password;
 #[cfg(feature = "all-tests")]
 mod pipe;
 #[cfg(feature = "all-tests")]
+mod port;
+#[cfg(feature = "all-tests")]
 mod process_tree;
 #[cfg(feature = "all-tests")]
 mod results;

@@ -1,6 +1,5 @@
 //! Builds and runs the worker of `vtq start`, whatever its handler is.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -9,15 +8,14 @@ use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use vtq::signals::Signals;
-use vtq::worker::{Stopped, WorkerBuilder, WorkerEvent, WorkerHealth};
+use vtq::worker::{Stopped, WorkerBuilder, WorkerEvent};
 use vtq::{Vtq, Worker};
 
+use super::http::Http;
 use super::otlp::Traces;
 use super::{events, login};
 use crate::args::Global;
-use crate::args::serve::PageArgs;
 use crate::args::start::{Format, StartArgs};
-use crate::environment::variable;
 use crate::exit::Exit;
 use crate::manifest::Manifest;
 use crate::runner::child::Groups;
@@ -25,7 +23,6 @@ use crate::runner::handlers::Handlers;
 use crate::runner::log::{Level, Line, Log};
 use crate::runner::remote::Remote;
 use crate::runner::shutdown::Shutdown;
-use crate::support::web_server::WebServer;
 
 /// How long deregistering may take after a second signal.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -96,7 +93,7 @@ impl<'a> Service<'a> {
             tokio::spawn(login::give_up_when_rejected(vtq.clone(), worker.health()));
         }
         let page = match args.http {
-            Some(address) => Some(serve(global, address, worker.health(), log).await?),
+            Some(address) => Some(Http::open(global, address, worker.health(), log).await?),
             None => None,
         };
         log.emit(events::starting(vtq));
@@ -170,24 +167,7 @@ fn start_log(global: &Global, args: &StartArgs) -> anyhow::Result<Log> {
     Log::start(format, min_level).context("cannot start the logging thread")
 }
 
-/// Binds the address of `--http`. The web UI has separate connections, so its queries do not delay the worker.
-async fn serve(
-    global: &Global,
-    address: SocketAddr,
-    worker: WorkerHealth,
-    log: &Log,
-) -> anyhow::Result<WebServer> {
-    let vtq = global.lazy(|options| options.pool_size(3))?;
-    let token = variable("VTQ_TOKEN");
-    let needs_token = token.is_none() && !address.ip().is_loopback();
-    let served =
-        WebServer::bind(&vtq, address, &PageArgs { token, ..PageArgs::default() }).await.context("--http")?;
-    let closed = if needs_token { "; set VTQ_TOKEN to enable the web UI" } else { "" };
-    log.emit(Line::new(vtq::events::HTTP, format!("listening on http://{}/{closed}", served.address)));
-    Ok(served.of_worker(worker))
-}
-
-async fn answer(page: Option<WebServer>, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+async fn answer(page: Option<Http<'_>>, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     match page {
         Some(page) => page.run(stop).await,
         None => Ok(()),

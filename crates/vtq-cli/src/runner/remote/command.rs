@@ -6,6 +6,7 @@ use std::ffi::OsString;
 
 use anyhow::Context as _;
 
+use crate::report::MIGRATE_COMMAND;
 use crate::runner::child;
 
 /// A JSON object with the variables that differ for the handler processes. Null removes one. It is not an argument,
@@ -51,7 +52,11 @@ impl HandlerCommand {
                 None => command.env_remove(name),
             };
         }
-        command.env_remove(ENVIRONMENT).env_remove(STAND_IN).args(&self.arguments);
+        command
+            .env_remove(ENVIRONMENT)
+            .env_remove(STAND_IN)
+            .env_remove(MIGRATE_COMMAND)
+            .args(&self.arguments);
         command
     }
 }

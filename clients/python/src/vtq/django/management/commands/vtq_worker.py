@@ -51,7 +51,7 @@ class Command(BaseCommand):
                 raise AppError("no task was found: define tasks in the module `tasks` of an app in INSTALLED_APPS")
             if getattr(self, "_called_from_command_line", False):
                 connections.close_all()
-                _command.start(app, worker)
+                _command.start(app, worker, "python manage.py migrate")
             else:
                 # `call_command` must return to its caller, whose process cannot be started again.
                 app.run(**worker)
