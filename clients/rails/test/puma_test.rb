@@ -17,6 +17,12 @@ class PumaTest < ApplicationTest
       end
     end)
   RUBY
+  SLOW_ROUTE = <<~RUBY
+    Rails.application.routes.append do
+      get "slow", to: ->(_) { GateJob.new.perform("request").then { [200, {}, []] } }
+    end
+    $stdout.sync = true
+  RUBY
 
   def setup
     super
@@ -38,7 +44,6 @@ class PumaTest < ApplicationTest
       end
     RUBY
     shell("bundle install --local && bin/rails generate vtq:install && bin/rails db:prepare")
-    shell(%(sed -i '2a ARGV.push("--drain-timeout=10m")' bin/jobs))
     query("development", %(SELECT vtq.set_queue('default', '{"visibility_timeout": 10}')))
   end
 
@@ -48,6 +53,7 @@ class PumaTest < ApplicationTest
   end
 
   def test_single_mode
+    drain_slowly
     @command = %w[bin/rails server --binding 127.0.0.1]
     start
     check_restart("USR2")
@@ -56,6 +62,7 @@ class PumaTest < ApplicationTest
   end
 
   def test_cluster_mode
+    drain_slowly
     append("config/puma.rb", "workers 2\npreload_app! false\n")
     @command = %w[bundle exec puma]
     start
@@ -65,7 +72,59 @@ class PumaTest < ApplicationTest
     check_kills
   end
 
+  def test_a_deployment_with_kamal_finishes_requests_and_short_jobs_and_releases_long_ones
+    @environment["KAMAL_VERSION"] = "1"
+    append("config/routes.rb", SLOW_ROUTE)
+    @command = %w[bundle exec puma]
+    start
+    long, short = %w[long short].map { |name| begin_job(name) }
+    request = Thread.new { Net::HTTP.get_response("127.0.0.1", "/slow", @environment["PORT"]).code }
+    wait_until { log.include?("begin request") }
+
+    Process.kill("TERM", @puma.pid)
+    killer = Thread.new { Process.kill("KILL", @puma.pid) unless @puma.join(10) }
+    wait_until { log.include?("SIGTERM: stopping") }
+
+    assert_equal 1, finish_job("short", short)
+    sql = %(SELECT state, attempts FROM vtq.find('default', '{"msg_id": #{long}}'))
+    killer.join(0.1) until query("development", sql).dig(0, 0) != "in_flight" || !killer.alive?
+    append("tmp/request", "")
+    assert_equal ["200", nil], [request.value, killer.value]
+    assert_equal [%w[ready 0]], query("development", sql)
+    refute_includes log, "Kamal"
+  end
+
+  def test_an_older_bin_jobs_keeps_its_drain_and_gets_a_warning_only_under_kamal
+    shell("sed -i /ARGV/d bin/jobs")
+    @command = %w[bundle exec puma]
+    start
+    check_stop("TERM")
+    refute_includes log, "Kamal"
+
+    @environment["KAMAL_VERSION"] = "1"
+    start
+    check_stop("INT") { sleep 7 }
+    assert_includes log, "Kamal kills this container 10 s after SIGTERM"
+    with_worker { wait_until { read("log/worker.log").include?("Kamal kills this container 30 s after SIGTERM") } }
+  end
+
+  def test_a_worker_without_the_schema_names_the_command_of_rails
+    query("development", "SET client_min_messages = error; DROP SCHEMA vtq CASCADE")
+    @command = %w[bundle exec puma]
+    start
+
+    assert_equal 1, @puma.value.exitstatus
+    [log, shell("! bin/jobs --queues default"), shell("! bin/jobs dlq list")].each do |output|
+      assert_includes output, "bin/rails db:migrate"
+      refute_includes output, "vtq migrate"
+    end
+  end
+
   private
+
+  def drain_slowly
+    shell(%(sed -i '2a ARGV.push("--drain-timeout=10m")' bin/jobs))
+  end
 
   def check_restart(signal)
     id = begin_job(signal)
@@ -74,7 +133,8 @@ class PumaTest < ApplicationTest
     wait_until { worker != old }
 
     assert_equal "200", Net::HTTP.get_response("127.0.0.1", "/up", @environment["PORT"]).code
-    assert_equal 1, finish_job(signal, id)
+    assert_equal 1, finish_job("beside#{signal}", begin_job("beside#{signal}"))
+    wait_for_line("listening on http://#{@environment['VTQ_HTTP']}") { assert_equal 1, finish_job(signal, id) }
     wait_until { !File.exist?("/proc/#{old}") }
     wait_for_line("tick")
   end
@@ -82,6 +142,7 @@ class PumaTest < ApplicationTest
   def check_stop(signal)
     id = begin_job(signal)
     wait_for_line("SIGTERM: stopping") { Process.kill(signal, @puma.pid) }
+    yield if block_given?
 
     assert_predicate @puma, :alive?
     assert_equal 1, finish_job(signal, id)

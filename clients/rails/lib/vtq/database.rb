@@ -3,6 +3,9 @@
 module Vtq
   # The application's primary database, which holds the queues.
   module Database
+    MIGRATE_COMMAND = "bin/rails db:migrate"
+    NO_SCHEMA = "the primary database has no schema vtq: run #{MIGRATE_COMMAND}".freeze
+
     class << self
       # @return [ActiveRecord::DatabaseConfigurations::HashConfig, nil]
       def config(environment = Rails.env)

@@ -20,9 +20,8 @@ module Vtq
     # Replaces this process with the worker.
     # @param arguments [Array<String>]
     # @param variables [Hash{String => String}] for the handler processes
-    # @param schedules [String, nil] see {Recurring.compared}
-    def start(arguments, variables = {}, schedules = nil)
-      own = { "VTQ_COMPARED_SCHEDULES" => schedules }
+    # @param own [Hash{String => String, nil}] variables for the engine alone
+    def start(arguments, variables = {}, own = {})
       originals = environment.merge(own).keys.index_with { |name| ENV.fetch(name, nil) }
       run(["start", *arguments], own.merge("VTQ_HANDLER_ENV" => JSON.generate(originals.merge(variables))))
     end
@@ -49,7 +48,12 @@ module Vtq
 
     # The database is not an argument, because `ps` would show its password.
     def environment
-      { "DATABASE_URL" => connection_string, "VTQ_URL" => nil, "VTQ_SHARD_URLS" => nil }
+      {
+        "DATABASE_URL" => connection_string,
+        "VTQ_MIGRATE_COMMAND" => Database::MIGRATE_COMMAND,
+        "VTQ_URL" => nil,
+        "VTQ_SHARD_URLS" => nil
+      }
     end
 
     def connection_string

@@ -11,28 +11,24 @@ module Vtq
     DRAINING = "VTQ_DRAINING_PIDS"
 
     class << self
-      # Call this in bin/jobs, just before it becomes the engine. An earlier worker may still have the port of --http.
-      # @return [void]
-      def wait_for_turn
-        return unless (parent = ENV.delete(PARENT)&.to_i)
+      # @return [Boolean] whether Puma has started this bin/jobs
+      def started_by_puma?
+        ENV.key?(PARENT)
+      end
 
-        earlier = take_draining
-        sleep 0.1 while exists?(parent) && earlier.any? { |pid| exists?(pid) }
+      # Call this in bin/jobs, just before it becomes the engine. An earlier worker may still have the port of --http.
+      # @return [Hash{String => String}] variables for the engine
+      def hand_over
+        return {} unless (parent = ENV.delete(PARENT)&.to_i)
         # The engine notices only a later exit of its parent.
         raise Error, "Puma has exited, or bin/jobs has started this worker without exec" unless Process.ppid == parent
+
+        take_draining.any? ? { "VTQ_AWAITS_HTTP_PORT" => "1" } : {}
       end
 
       # @return [Array<Integer>]
       def take_draining
         ENV.delete(DRAINING).to_s.split.map(&:to_i)
-      end
-
-      private
-
-      def exists?(pid)
-        Process.kill(0, pid).positive?
-      rescue Errno::ESRCH, Errno::EPERM
-        false
       end
     end
 

@@ -28,7 +28,7 @@ module Vtq
     rescue ActiveRecord::StatementInvalid => e
       raise unless e.cause.is_a?(PG::InvalidSchemaName)
 
-      raise Error, "the primary database has no schema vtq: run bin/rails db:migrate"
+      raise Error, Database::NO_SCHEMA
     rescue JSON::JSONError, EncodingError => e
       raise Error, "the arguments of #{jobs.map(&:class).uniq.join(' or ')} cannot be written as JSON: #{e.message}"
     end

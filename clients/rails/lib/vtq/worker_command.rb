@@ -21,7 +21,7 @@ module Vtq
 
       flags = [nil, *@arguments].each_cons(2).map { |flag, word| flag == "--queues" ? prepare_pools(word) : word }
       threads = Threads.new(@thread_counts, processes)
-      [*threads.warnings, *declarations].each { |text| warning(text) }
+      [*threads.warnings, *declarations, *Kamal.warning(@arguments)].each { |text| warning(text) }
       start([*flags, "--spawn", RbConfig.ruby, @program], threads.environment)
     end
 
@@ -30,8 +30,8 @@ module Vtq
     def start(arguments, variables)
       missing, schedules = compare_schedules
       warning(missing) if missing
-      PumaWorker.wait_for_turn
-      Engine.new(Database.pool.db_config).start(arguments, variables, schedules)
+      own = PumaWorker.hand_over.merge("VTQ_COMPARED_SCHEDULES" => schedules)
+      Engine.new(Database.pool.db_config).start(arguments, variables, own)
     end
 
     # The database may not answer. The engine then waits for it, and says so.
@@ -77,6 +77,8 @@ module Vtq
       Database.with_connection { |connection| Queues.create(connection, queue) }
       queue
     rescue ActiveRecord::ActiveRecordError => e
+      raise Error, Database::NO_SCHEMA if e.cause.is_a?(PG::InvalidSchemaName)
+
       raise Error, "cannot find or create the queue #{name}: #{e.message}"
     end
 
