@@ -4,7 +4,7 @@ import json
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 from uuid import UUID
 
 from pydantic import AfterValidator, BaseModel, Field, PlainSerializer, field_serializer, field_validator
@@ -46,10 +46,24 @@ class Trip:
     at: datetime = NOON
 
 
+class Pair(NamedTuple):
+    base: str
+    quote: str
+
+
 ANN, BOB = Customer(customer_id=1, email="Ann@x"), Customer(customer_id=2)
 # Each case has an annotation, a filter, a value that matches, and values that do not.
 CASES = [
     (tuple[str, str], ("EUR", "USD"), ("EUR", "USD"), ("USD", "EUR")),
+    (tuple[str, str], ["EUR", "USD"], ("EUR", "USD"), ("USD", "EUR")),
+    (tuple[str, str] | None, ["EUR", "EUR"], ("EUR", "EUR"), ("EUR", "USD"), None),
+    (tuple[str, str], ["EUR"], ("USD", "EUR"), ("USD", "JPY")),
+    (tuple[int, str], ["7", "1"], (7, "1"), (1, "7")),
+    (tuple[dict, dict], [{"a": 1}, {"b": 2}], ({"a": 1, "c": 3}, {"b": 2}), ({"b": 2}, {"a": 1})),
+    (tuple[int, ...], [2, 1], (1, 2), (1,)),
+    (list[tuple[int, int]], [[1, 2]], [(3, 4), (1, 2)], [(2, 1)]),
+    (Pair, ["EUR", "USD"], Pair("EUR", "USD"), Pair("USD", "EUR")),
+    (Trip, {"route": ["a", "b"]}, Trip(("a", "b")), Trip(("b", "a"))),
     (tuple[int, ...], (1, 1), (1, 1), (1,), (1, 2), (1, 1, 1)),
     (list[int], (1, 2), [1, 2], [2, 1]),
     (list[int], ["2"], [1, 2], [1]),
@@ -118,3 +132,24 @@ def test_a_misspelled_field_matches_nothing(app, db):
 
     assert greet.cancel_all(db, {"customer_id": 1, "emial": "bob@x"}) == 0
     assert greet.cancel_all(db, {"customer_id": 1}) == 1
+
+
+def test_a_call_for_all_jobs_warns_unless_it_selects_one_of_several_queues(app, db, caplog):
+    @app.job(queue=["default", "urgent"])
+    def export(tenant: str): ...
+
+    def call_all(job):
+        caplog.clear()
+        cancelled = job.cancel_all(db, {"tenant": "acme"})
+        job.dead_letters(db), job.retry_dead_letters(db), job.purge_dead_letters(db), job.purge_dead_letters(db, [1])
+        return cancelled, [record.event for record in caplog.records]
+
+    app.migrate()
+    for queue in "default", "urgent":
+        export.in_queue(queue).enqueue(db, "acme")
+
+    assert call_all(export.in_queue("urgent").using(max_attempts=1)) == (1, [])
+    assert call_all(export.in_queue("default")) == (1, [])
+    export.in_queue("urgent").enqueue(db, "acme")
+    assert call_all(export) == (0, ["first_queue_only"] * 4)
+    assert call_all(export) == (0, [])

@@ -12,7 +12,7 @@ import { andThen, type Eventually, mapInOrder } from './eventually.js';
 import { ambientHeaders, mergeHeaders, stringifyHeaders } from './headers.js';
 import { checkId } from './id.js';
 import { keysOf } from './keys.js';
-import type { Logger } from './logger.js';
+import { type Logger, warnOnce } from './logger.js';
 import { type Message, Prepared } from './message.js';
 import {
   checkOptions,
@@ -248,7 +248,7 @@ export class Definition implements Job {
   }
 
   async cancelAll(connection: Connection, payload: unknown, options: CancelOptions = {}): Promise<number> {
-    return cancelAll(connection, this.#scope(), payload, options);
+    return cancelAll(connection, this.#scopeOfAll('cancelAll'), payload, options);
   }
 
   async signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome> {
@@ -260,19 +260,30 @@ export class Definition implements Job {
   }
 
   async deadLetters(connection: Connection, options: DeadLetterOptions = {}): Promise<JobInfo[]> {
-    return deadLetters(connection, this.#scope(), options);
+    return deadLetters(connection, this.#scopeOfAll('deadLetters'), options);
   }
 
   async retryDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number> {
-    return changeDeadLetters(connection, this.#scope(), 'retry', msgIds);
+    return changeDeadLetters(connection, msgIds ? this.#scope() : this.#scopeOfAll('retryDeadLetters'), 'retry', msgIds);
   }
 
   async purgeDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number> {
-    return changeDeadLetters(connection, this.#scope(), 'purge', msgIds);
+    return changeDeadLetters(connection, msgIds ? this.#scope() : this.#scopeOfAll('purgeDeadLetters'), 'purge', msgIds);
   }
 
   #scope(): Scope {
     return { queue: this.queueName(), kind: this.kind };
+  }
+
+  /** Warns, because the caller may expect the operation to cover all queues of the job. */
+  #scopeOfAll(operation: string): Scope {
+    const scope = this.#scope();
+    // The copy that `inQueue` returns has one queue in its options.
+    if (this.queues.length > 1 && Array.isArray(this.#options.queue)) {
+      const text = `${operation} of job ${inspect(this.kind)} covers only its first queue, ${inspect(this.queue)}: call it with inQueue for each queue`;
+      warnOnce(this.#owner.logger, { event: 'first_queue_only', ...scope, operation }, text);
+    }
+    return scope;
   }
 
   /** Returns a copy of a declared job that has a handler. */

@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
-from itertools import product
+from itertools import product, repeat
 from typing import Any, NamedTuple
 
 from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
@@ -28,6 +28,10 @@ class Filter(NamedTuple):
     def types(self) -> dict[str, Any] | None:
         """Returns the argument `types` of `vtq._cancel_by_payload`."""
         return _types(_json.loads(self.text), self.original, is_exact=False)
+
+
+class _InOrder(list[Any]):
+    """A list that has an element for each position of a tuple."""
 
 
 class Position(NamedTuple):
@@ -72,8 +76,7 @@ def encode(value: Any, positions: list[Position]) -> Filter:
         text = ",".join(f"{json.dumps(key)}:{field.text}" for key, field in fields.items())
         return Filter(f"{{{text}}}", {key: field.original for key, field in fields.items()})
     if isinstance(value, list):
-        items = [encode(item, _children(containers, "items_schema")) for item in value]
-        return Filter(f"[{','.join(item.text for item in items)}]", [item.original for item in items])
+        return _encode_list(value, containers)
     # As in a union, a member that takes the value unchanged precedes one that would convert it.
     for is_strict, position in product((True, False), positions):
         # A validator can raise anything, for example if it needs the other fields.
@@ -83,6 +86,26 @@ def encode(value: Any, positions: list[Position]) -> Filter:
             if _convert(_json.loads_padded(converted.text), position).text == converted.text:
                 return converted
     return Filter(encode_by_value(value, "cancel_all").text, value)
+
+
+def _encode_list(value: list[Any], containers: list[Position]) -> Filter:
+    tuples = [_members(container) for container in containers]
+    is_whole = bool(tuples) and all(len(members) == len(value) for members in tuples)
+    positions = zip(*tuples, strict=True) if is_whole else repeat(_children(containers, "items_schema"))
+    items = [encode(item, list(places)) for item, places in zip(value, positions, strict=False)]
+    originals = [item.original for item in items]
+    return Filter(f"[{','.join(item.text for item in items)}]", _InOrder(originals) if is_whole else originals)
+
+
+def _members(container: Position) -> list[Position]:
+    """Returns the positions of a tuple of fixed length, and none for any other type."""
+    match container.schema:
+        case {"type": "tuple"} if "variadic_item_index" not in container.schema:
+            return _children([container], "items_schema")
+        # Older releases of Pydantic describe a named tuple as a call.
+        case {"type": "named-tuple", "fields": members} | {"arguments_schema": {"arguments_schema": members}}:
+            return [container._replace(schema=member["schema"]) for member in members]
+    return []
 
 
 def _encode_field(key: Any, value: Any, containers: list[Position]) -> tuple[str, Filter]:
@@ -143,4 +166,5 @@ def _types(stored: Any, original: Any, *, is_exact: bool) -> dict[str, Any] | No
         return None
     is_exact = is_exact or isinstance(original, tuple)
     items = {key: types for key, pair in pairs.items() if (types := _types(*pair, is_exact=is_exact))}
-    return {"type": "exact" if is_exact else None, "items": items} if is_exact or items else None
+    is_whole = is_exact or isinstance(original, _InOrder)
+    return {"type": "exact" if is_whole else None, "items": items} if is_whole or items else None

@@ -15,6 +15,7 @@ from ._errors import AppError, ResultError
 from ._handler import Handler
 from ._headers import KIND_HEADER, UNSET_HEADER
 from ._hooks import FailureHook, Hooks
+from ._log import logger
 from ._middleware import Middleware
 from ._operate import JobInfo, SignalOutcome
 from ._options import Duration, SendOptions
@@ -63,6 +64,8 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         self.kind = kind
         self._queues: Sequence[str] = [queue]
         """The queues and patterns that `in_queue` can select."""
+        self._is_queue_selected = False
+        self._warned_operations: set[str] = set()
         self._saves_failure = True
         self._app = app
         self._declaration = function
@@ -106,7 +109,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
                 f"not {queue!r}: workers run it only there. To add a queue, define the job with a list in queue"
             )
         job = copy.copy(self)
-        job.queue = queue
+        job.queue, job._is_queue_selected = queue, True
         return job
 
     def enqueue(self, conn: Connection, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> MsgId:
@@ -211,8 +214,8 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
     def cancel_all(self, conn: Connection, payload: object, /, *, keep: bool = False) -> int:
         """Removes the queued and running jobs of this kind whose payload contains `payload`. Returns the count.
 
-        For example, `{"customer": 7}` selects the jobs with that argument. A tuple must be equal, while a list
-        matches any list that has its elements. `keep` is as in `cancel`.
+        For example, `{"customer": 7}` selects the jobs with that argument. A list matches any list that has its
+        elements. A tuple must be equal, and so must a list that fills a parameter's tuple. `keep` is as in `cancel`.
         """
         return int(_drivers.write(conn, _operate.CANCEL_ALL, self._cancel_all_request(payload, keep)))
 
@@ -256,14 +259,14 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
         `before` is the last item of the previous page. Its ID also works, while that dead letter exists.
         """
-        request = self._requests().page(limit, before)
+        request = self._requests_for_all("dead_letters").page(limit, before)
         return _operate.parse_page(_drivers.fetch(conn, _operate.DEAD_LETTERS, request), before)
 
     async def adead_letters(
         self, conn: Connection, /, limit: int = 100, before: JobInfo | int | None = None
     ) -> list[JobInfo]:
         """Like `dead_letters`, for an asynchronous connection."""
-        request = self._requests().page(limit, before)
+        request = self._requests_for_all("dead_letters").page(limit, before)
         return _operate.parse_page(await _drivers.afetch(conn, _operate.DEAD_LETTERS, request), before)
 
     def retry_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
@@ -271,19 +274,19 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
         A dead letter is skipped while another job has its unique key.
         """
-        return int(_drivers.write(conn, _operate.RETRY, self._requests().many(msg_ids)))
+        return int(_drivers.write(conn, _operate.RETRY, self._many("retry_dead_letters", msg_ids)))
 
     async def aretry_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
         """Like `retry_dead_letters`, for an asynchronous connection."""
-        return int(await _drivers.awrite(conn, _operate.RETRY, self._requests().many(msg_ids)))
+        return int(await _drivers.awrite(conn, _operate.RETRY, self._many("retry_dead_letters", msg_ids)))
 
     def purge_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
         """Deletes these dead letters, or all of this kind. Returns the count. `vtq undo` can restore them."""
-        return int(_drivers.write(conn, _operate.PURGE, self._requests().many(msg_ids)))
+        return int(_drivers.write(conn, _operate.PURGE, self._many("purge_dead_letters", msg_ids)))
 
     async def apurge_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
         """Like `purge_dead_letters`, for an asynchronous connection."""
-        return int(await _drivers.awrite(conn, _operate.PURGE, self._requests().many(msg_ids)))
+        return int(await _drivers.awrite(conn, _operate.PURGE, self._many("purge_dead_letters", msg_ids)))
 
     def schedule_add(self, conn: Connection, schedule: str | timedelta | Schedule, /) -> bool:
         """Adds a schedule for the job, or replaces the one with the same name. Returns whether it is new."""
@@ -308,12 +311,28 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return self.kind if name is None else cast(str, _options.typed("name", name, str))
 
     def _cancel_all_request(self, payload: object, keep: bool) -> str:
-        request = self._requests().cancel_all(payload, self._signature().encode_filter(payload), keep)
+        forms = self._signature().encode_filter(payload)
+        request = self._requests_for_all("cancel_all").cancel_all(payload, forms, keep)
         self._signature().check_filter(payload)
         return request
 
     def _requests(self) -> _operate.Requests:
         return _operate.Requests(self._queue_name(), self.kind)
+
+    def _requests_for_all(self, operation: str) -> _operate.Requests:
+        """Warns once, because the caller may expect the operation to cover all queues of the job."""
+        requests = self._requests()
+        if len(self._queues) > 1 and not self._is_queue_selected and operation not in self._warned_operations:
+            self._warned_operations.add(operation)
+            logger.warning(
+                "%s of job %r covers only its first queue, %r: call it with in_queue for each queue",
+                *(operation, self.kind, self.queue),
+                extra={"event": "first_queue_only", "queue": self.queue, "kind": self.kind, "operation": operation},
+            )
+        return requests
+
+    def _many(self, operation: str, msg_ids: Iterable[int] | None) -> str:
+        return (self._requests_for_all(operation) if msg_ids is None else self._requests()).many(msg_ids)
 
     @property
     def _is_async(self) -> bool:
