@@ -69,6 +69,7 @@ export async function runWorker(app: Application, options: WorkerOptions): Promi
   } catch (err) {
     // A server may not await the worker until it shuts down.
     new Reporter(hooks, undefined).log({ level: 'error', event: 'failed', text: 'the worker has stopped', fields: { err } });
+    if (!hooks.logger) console.error(`vtq: the worker has stopped: ${err instanceof Error ? err.message : inspect(err)}`);
     throw err;
   }
 }
