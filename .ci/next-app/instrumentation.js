@@ -1,7 +1,3 @@
 export async function register() {
-  if (process.env.NEXT_RUNTIME === 'nodejs' && process.env.WORKER) {
-    const { app } = await import('./jobs.js');
-    await app.migrate();
-    void app.run();
-  }
+  if (process.env.NEXT_RUNTIME === 'nodejs' && process.env.WORKER) await import('./worker.js');
 }

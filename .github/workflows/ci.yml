@@ -27,7 +27,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, test demo, long, mutations, coverage, clients, adapters, laravel 12, laravel 13, laravel debian, rails, pgmq, api, chaos, bystanders, failures, tenants, package, python, rust, upgrade, compatibility, comparison, release, bench, platforms, postgres 14, postgres 16, postgres 17, postgres 18]
+        stage: [lint, test demo, long, mutations, coverage, clients, adapters, laravel 12, laravel 13, laravel debian, rails, pgmq, api, chaos, bystanders, failures, tenants, embedded, package, python, rust, upgrade, compatibility, comparison, release, bench, platforms, postgres 14, postgres 16, postgres 17, postgres 18]
     steps:
       - uses: actions/checkout@v7
         with:

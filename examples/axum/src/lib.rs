@@ -14,8 +14,8 @@ use vtq::{ConnectOptions, Vtq, Worker};
 
 use crate::fulfil::Fulfil;
 
-/// How long requests and jobs may take to finish at shutdown.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long requests may take to finish at shutdown. Docker kills the process after 10 seconds.
+const REQUEST_DRAIN: Duration = Duration::from_secs(9);
 
 #[derive(Clone)]
 pub struct Shop {
@@ -44,7 +44,8 @@ impl Shop {
     ) -> anyhow::Result<()> {
         let worker = Worker::builder(&self.vtq)
             .job::<Fulfil>(self.pool.clone())
-            .drain_timeout(DRAIN_TIMEOUT)
+            .drain_timeout(Duration::from_secs(6))
+            .grace(Duration::from_secs(1))
             .build()?;
         listener.set_nonblocking(true)?;
         let (handle, stop) = (Handle::new(), CancellationToken::new());
@@ -63,7 +64,7 @@ impl Shop {
             async {
                 stop.run_until_cancelled(shutdown).await;
                 stop.cancel();
-                handle.graceful_shutdown(Some(DRAIN_TIMEOUT));
+                handle.graceful_shutdown(Some(REQUEST_DRAIN));
             },
         );
         worked?;

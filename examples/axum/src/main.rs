@@ -9,5 +9,6 @@ async fn main() -> anyhow::Result<()> {
     };
     let tls = RustlsConfig::from_pem_file(certificate, key).await.context("cannot load the certificate")?;
     let shop = shop::Shop::open(&std::env::var("DATABASE_URL").context("set DATABASE_URL")?).await?;
-    shop.serve(std::net::TcpListener::bind("127.0.0.1:8443")?, tls, vtq::shutdown_signal()).await
+    let port = std::env::var("PORT").unwrap_or_else(|_| "8443".to_owned());
+    shop.serve(std::net::TcpListener::bind(format!("127.0.0.1:{port}"))?, tls, vtq::shutdown_signal()).await
 }

@@ -214,7 +214,7 @@ class App(Registry):
     async def arun(self, *, signals: bool = True, **options: Unpack[WorkerOptions]) -> Summary:
         """Runs a worker on the current event loop. Cancelling the call starts a graceful shutdown.
 
-        Pass `signals=False` if other code, such as a web server, handles SIGTERM and SIGINT.
+        It takes over SIGTERM and SIGINT until it returns. Pass `signals=False` to leave them to other code.
         """
         try:
             return await Worker(self, options).arun(signals=signals)
