@@ -129,6 +129,8 @@ class WorkerTest < Scenario
     NoteJob::Gated.perform_later
     wait_until { notes.any? }
     start_workers(count: 1)
+    # A worker reports the start of a first delivery late.
+    wait_until { column(%(SELECT 1 FROM vtq."#{queue}" AS m WHERE NOT vtq._is_unstarted(m))).any? }
 
     victim.signal("KILL")
     wait_until { ended?(Note.first.pid) }
