@@ -18,6 +18,9 @@ final class Consumer
     /** The --timeout of the running worker. Laravel announces none with --once. */
     public static int $workerTimeout = 60;
 
+    /** The --backoff of the running worker, which can be a list. */
+    public static string $workerBackoff = '0';
+
     public readonly Statistics $statistics;
 
     public readonly TestClock $testClock;

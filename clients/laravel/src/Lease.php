@@ -17,11 +17,17 @@ final class Lease
     /** The header with the attempts that a job has used in earlier messages. */
     public const EARLIER_ATTEMPTS = 'laravel_attempts';
 
+    /** The header with the number of those attempts that ended in a release. */
+    public const EARLIER_RELEASES = 'laravel_releases';
+
     public readonly int $id;
 
     public readonly bool $isCopy;
 
     public readonly int $attempts;
+
+    /** The earlier attempts that ended in a release instead of a failure. */
+    public readonly int $releases;
 
     public readonly int $readCount;
 
@@ -52,6 +58,7 @@ final class Lease
         $this->isCopy = isset($headers[self::EARLIER_ATTEMPTS]);
         $earlier = $this->isCopy && ! isset($headers['vtq_redrives']) ? (int) $headers[self::EARLIER_ATTEMPTS] : 0;
         $this->attempts = $earlier + (int) $row->attempt + $releases;
+        $this->releases = $releases + min($earlier, (int) ($headers[self::EARLIER_RELEASES] ?? 0));
 
         $this->holdsKey = isset($headers[Presence::LOCK_SECONDS]);
         $this->kind = $headers['vtq_kind'] ?? null;

@@ -55,6 +55,24 @@ final class VtqJob extends Job implements JobContract
         return $this->lease->attempts;
     }
 
+    /** Laravel's worker selects an entry by attempts(), which counts releases. So it gets only this failure's entry. */
+    public function backoff(): mixed
+    {
+        $backoff = parent::backoff();
+        if ($this->error === null || $this->lease->releases === 0 || $this->isDeletedOrReleased()) {
+            return $backoff;
+        }
+
+        $entries = explode(',', (string) ($backoff ?? Consumer::$workerBackoff));
+        if (count($entries) === 1) {
+            return $backoff;
+        }
+
+        $failures = $this->attempts() - $this->lease->releases;
+
+        return $entries[$failures - 1] ?? end($entries);
+    }
+
     public function fire(): void
     {
         $this->closingTransactions(parent::fire(...));
@@ -254,7 +272,7 @@ final class VtqJob extends Job implements JobContract
         // The message still exists if a rollback has undone delete().
         $this->lease->defer($this->releaseSeconds);
         if (in_array($this->lease->outcome(), ['done', 'dead'], true)) {
-            $this->driver->sendCopy($this->queue, $this->body, $this->attempts(), $delay);
+            $this->driver->sendCopy($this->queue, $this->body, $this->lease, $delay);
         }
     }
 

@@ -239,7 +239,7 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
      *
      * @internal
      */
-    public function sendCopy(string $queue, string $payload, int $attempts, mixed $delay): void
+    public function sendCopy(string $queue, string $payload, Lease $lease, mixed $delay): void
     {
         $job = Message::command($payload);
         $description = $this->producer->describe($queue, $payload) + Keys::of($job);
@@ -247,7 +247,8 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         if (($description['unique_until'] ?? null) === 'started') {
             $description = Arr::except($description, ['unique_key', 'unique_until']);
         }
-        $description['headers'][Lease::EARLIER_ATTEMPTS] = $attempts;
+        $description['headers'][Lease::EARLIER_ATTEMPTS] = $lease->attempts;
+        $description['headers'][Lease::EARLIER_RELEASES] = $lease->releases + 1;
         $this->send($queue, [[$job, $description, $delay]]);
     }
 

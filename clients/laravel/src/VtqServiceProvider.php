@@ -88,6 +88,9 @@ final class VtqServiceProvider extends ServiceProvider implements ConnectorInter
     private function noteCommand(CommandStarting $event): void
     {
         $this->console->command = $event;
+        if ($event->command === 'queue:work') {
+            Consumer::$workerBackoff = (string) $event->input->getParameterOption('--backoff', '0');
+        }
         // Laravel has WorkerStarting since 12.18.
         if ($event->command === 'queue:work' && ! class_exists(WorkerStarting::class)) {
             Consumer::$workerTimeout = (int) $event->input->getOption('timeout');
