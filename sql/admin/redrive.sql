@@ -359,7 +359,7 @@ BEGIN
     PERFORM vtq._save_for_undo(
         queue, CASE WHEN is_patch THEN 'patch' ELSE 'redrive' END, moved.old_ids, act, filter, to_queue, moved.new_ids
     );
-    PERFORM vtq._send_redrive_notices(queue, moved.old_ids, to_queue, moved.new_ids);
+    PERFORM vtq._send_redrive_notices_v2(queue, moved.old_ids, to_queue, moved.new_ids, vtq._redrive_details(change));
     PERFORM vtq._remove_dead_letters(queue, moved.old_ids, 'redriven');
     IF change ->> 'from_step' IS NULL THEN
         PERFORM vtq._end_runs(discarded_ids, act);
@@ -369,6 +369,26 @@ BEGIN
     END IF;
     RETURN moved.old_ids;
 END;
+$$;
+
+-- vtq._redrive_details: the keys with which a notice describes a retry.
+--   change   as in vtq._redrive_some
+CREATE OR REPLACE FUNCTION vtq._redrive_details(change jsonb)
+RETURNS jsonb
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT jsonb_strip_nulls(jsonb_build_object(
+        'retry', CASE
+            WHEN change ? 'reopen' THEN 'reopen'
+            WHEN change ->> 'from_step' IS NOT NULL THEN 'from_step'
+            WHEN change ? 'restart' THEN 'from_start'
+            ELSE 'plain'
+        END,
+        'step', coalesce(change ->> 'reopen', change ->> 'from_step'),
+        'patched', coalesce(change ?| '{patch,message}', false)
+    ))
 $$;
 
 -- vtq._redrive_origin: the origin, as in vtq._enqueue, of dead letters that move from queue to to_queue.

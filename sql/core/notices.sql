@@ -3,7 +3,7 @@
 -- vtq._send_dead_letter_notices: sends notices of dead letters to the queue that an option names.
 --   queue    queue name
 --   msg_ids  the dead letters, which have just been written, or are about to be removed
---   on_dead  the option's value, not null; see vtq._check_notice_option and vtq._send_redrive_notices
+--   on_dead  the option's value, not null; see vtq._check_notice_option and vtq._send_redrive_notices_v2
 --   writes   the queue that on_dead names
 -- A message must reach the dead letters even if its notice cannot be sent, so a failure here is only a WARNING.
 CREATE OR REPLACE FUNCTION vtq._send_dead_letter_notices(queue text, msg_ids bigint[], on_dead jsonb)
@@ -110,10 +110,11 @@ AS $$
     SELECT o.name, vtq._notice_queue(options -> o.name) FROM unnest(vtq._notice_options()) AS o (name) WHERE options -> o.name <> 'null'
 $$;
 
--- vtq._send_redrive_notices: sends notices of retried dead letters, if their queue has the option on_redrive.
+-- vtq._send_redrive_notices_v2: sends notices of retried dead letters, if their queue has the option on_redrive.
 --   old_ids, new_ids   the dead letters, which still exist, and their IDs in to_queue, paired by position
+--   details  the keys that describe the retry, from vtq._redrive_details
 --   writes   the queue that on_redrive names
-CREATE OR REPLACE FUNCTION vtq._send_redrive_notices(queue text, old_ids bigint[], to_queue text, new_ids bigint[])
+CREATE OR REPLACE FUNCTION vtq._send_redrive_notices_v2(queue text, old_ids bigint[], to_queue text, new_ids bigint[], details jsonb)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -127,7 +128,8 @@ BEGIN
         option := jsonb_build_object('queue', option);
     END IF;
     PERFORM vtq._send_dead_letter_notices(queue, old_ids, option || jsonb_build_object(
-        'to_queue', to_queue, 'new_ids', (SELECT jsonb_object_agg(i.old_id, i.new_id) FROM unnest(old_ids, new_ids) AS i (old_id, new_id))
+        'to_queue', to_queue, 'details', details,
+        'new_ids', (SELECT jsonb_object_agg(i.old_id, i.new_id) FROM unnest(old_ids, new_ids) AS i (old_id, new_id))
     ));
 END;
 $$;
@@ -146,10 +148,11 @@ DECLARE
     new_id CONSTANT jsonb := option -> 'new_ids' -> (notice ->> 'msg_id');
     field text;
     error text;
+    action text;
     content text;
 BEGIN
     IF new_id IS NOT NULL THEN
-        notice := notice || jsonb_build_object(
+        notice := notice || coalesce(option -> 'details', '{}') || jsonb_build_object(
             'event', 'redriven', 'to_queue', option -> 'to_queue', 'new_msg_id', new_id, 'redriven_at', vtq._iso(clock_timestamp()),
             'explain', format('vtq explain %s/%s', option ->> 'to_queue', new_id)
         );
@@ -165,11 +168,17 @@ BEGIN
     END LOOP;
     error := concat_ws(': ', notice ->> 'reason', notice ->> 'error_class', notice ->> 'error_message');
     error := replace(replace(replace(left(error, 700), '@', '(at)'), '<!', '< !'), '`', chr(39));
+    action := concat_ws(', ',
+        CASE WHEN new_id IS NULL THEN 'dead-lettered' ELSE 'retried from the dead letters' END,
+        CASE notice ->> 'retry'
+            WHEN 'reopen' THEN 'with reopened steps'
+            WHEN 'from_step' THEN 'from an earlier step'
+            WHEN 'from_start' THEN 'from the start'
+        END,
+        CASE WHEN notice -> 'patched' = 'true' THEN 'with a changed payload' END
+    );
     content := concat_ws(chr(10),
-        format(
-            'Job `%s/%s` was %s. Details: `%s`', notice ->> 'queue', notice ->> 'msg_id',
-            CASE WHEN new_id IS NULL THEN 'dead-lettered' ELSE 'retried from the dead letters' END, notice ->> 'explain'
-        ),
+        format('Job `%s/%s` was %s. Details: `%s`', notice ->> 'queue', notice ->> 'msg_id', action, notice ->> 'explain'),
         '```', left(error, 500) || CASE WHEN length(error) > 500 THEN '...' ELSE '' END, '```'
     );
     RETURN notice || jsonb_build_object(

@@ -170,6 +170,37 @@ async fn retried_dead_letter_sends_a_notice_with_its_new_id() {
 
 #[tokio::test]
 #[cfg(feature = "all-tests")]
+async fn notice_of_a_retry_says_what_kind_it_was() {
+    const DESCRIPTION: &str = "SELECT concat_ws(' ', message ->> 'retry', message ->> 'step', message -> 'patched') FROM vtq.alerts";
+    for (retry, description, text) in [
+        ("redrive('q', 1)", "plain false", "letters. "),
+        ("redrive_with('q', '{}', patch => '{}')", "plain true", "letters, with a changed payload. "),
+        ("redrive_reopening('q', '{}', 'pa*')", "reopen pa* false", "letters, with reopened steps. "),
+        ("redrive_from_step('q', '{}', 'paid')", "from_step paid false", "letters, from an earlier step. "),
+        (
+            "redrive_from_start('q', '{}', message => '2')",
+            "from_start true",
+            "start, with a changed payload. ",
+        ),
+    ] {
+        let s = with_notices("null").await;
+        s.run(
+            r#"SELECT vtq.set_queue('q', '{"on_redrive": {"queue": "alerts", "chat": true}}');
+            SELECT vtq.send('q', '1'); SELECT vtq.read('q'); SELECT vtq.suspend('q', 1, 1, 'paid', 'signal', '1 ms');
+            SELECT pg_sleep(0.01); SELECT vtq.read('q'); SELECT vtq.step_load('q', 1, 2); SELECT vtq.dead_letter('q', 1, 2)"#,
+        )
+        .await;
+
+        s.run(&format!("SELECT vtq.{retry}")).await;
+
+        assert_eq!(s.values::<String>(DESCRIPTION).await, [description]);
+        let shown: String = s.value("SELECT message ->> 'text' FROM vtq.alerts").await;
+        assert!(shown.contains(text), "{shown}");
+    }
+}
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
 async fn doctor_accepts_a_worker_that_sends_notices_and_a_backup_role() {
     let s = with_notices(r#""alerts""#).await;
     let db = s.database();
