@@ -1,9 +1,14 @@
 //! Stages incidents, and checks that `vtq doctor` names each cause and that a shipped alert fires.
 //!
-//! It needs `promtool`, so it runs only by name: `cargo test --test incidents`.
+//! It needs `promtool`, jq and curl, so it runs only by name: `cargo test --test incidents`.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 
+#[allow(dead_code)]
+#[path = "start/server.rs"]
+mod server;
+#[path = "incidents/teams.rs"]
+mod teams;
 #[allow(dead_code)]
 #[path = "start/worker.rs"]
 mod worker;
