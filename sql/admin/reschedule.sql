@@ -67,3 +67,43 @@ $$;
 
 COMMENT ON FUNCTION vtq.reschedule(text, bigint, interval, timestamptz)
     IS 'Changes when a queued message is due: vtq.reschedule(''orders'', 7, ''2 hours''). Returns `rescheduled`, `running`, `suspended` or `missing`.';
+
+-- vtq.reschedule_by_key: like vtq.reschedule, for the newest queued message with a unique key.
+--   queue, delay, visible_at   as in vtq.reschedule
+--   unique_key, kind   as in vtq.lookup_by_key
+--   returns  outcome: as in vtq.reschedule · msg_id: the message; null if there is none
+--   writes   as vtq.reschedule
+--   index    _<queue>_unique, _<queue>_freed
+--   raises   as vtq.reschedule; VT008 if the key belongs to another shard
+CREATE OR REPLACE FUNCTION vtq.reschedule_by_key(
+    queue text,
+    unique_key text,
+    delay interval DEFAULT NULL,
+    visible_at timestamptz DEFAULT NULL,
+    kind text DEFAULT NULL,
+    OUT outcome text,
+    OUT msg_id bigint
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    tried_id bigint;
+BEGIN
+    PERFORM vtq._setting(queue), vtq._check_sought_key(unique_key);
+    msg_id := vtq._queued_with_key(queue, unique_key, kind);
+    LOOP
+        -- Without a message, this still checks the time.
+        outcome := vtq.reschedule(queue, msg_id, delay, visible_at);
+        EXIT WHEN outcome <> 'missing';
+        -- A send can supersede the message before it is locked.
+        tried_id := msg_id;
+        msg_id := vtq._queued_with_key(queue, unique_key, kind);
+        EXIT WHEN msg_id IS NULL OR msg_id = tried_id;
+    END LOOP;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.reschedule_by_key(text, text, interval, timestamptz, text)
+    IS 'Like vtq.reschedule, for the newest queued message with a unique key: vtq.reschedule_by_key(''orders'', ''order 7'', ''2 hours'').';

@@ -68,19 +68,13 @@ DECLARE
 BEGIN
     queue := vtq._lock_current_name(queue);
     PERFORM vtq._check_dlq(queue), vtq._check_step('', 0, 0, name, 'signal', 0);
-    IF unique_key IS NULL THEN
-        RAISE EXCEPTION 'unique_key is null, but must be the unique key of a message' USING ERRCODE = '22023';
-    END IF;
-    IF to_regclass('vtq._shard') IS NOT NULL THEN
-        PERFORM vtq._check_shard_of_keys(ARRAY[unique_key]);
-    END IF;
+    PERFORM vtq._check_sought_key(unique_key);
     outcome := 'unknown';
     -- A send can supersede the message before it is locked.
     WHILE outcome = 'unknown' LOOP
         EXECUTE format($sql$
             SELECT coalesce(
-                (SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)),
-                (SELECT max(m.msg_id + 0) FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND m.is_key_free),
+                vtq._queued_with_key(%1$L, $1, NULL),
                 (SELECT max(d.msg_id + 0) FROM vtq.%2$I AS d
                     WHERE d.unique_key = $1 AND d.unique_until IS DISTINCT FROM 'started')
             )

@@ -2,6 +2,7 @@
 
 import asyncio
 import pickle
+from datetime import UTC, datetime
 from decimal import Decimal
 
 import asyncpg
@@ -48,6 +49,21 @@ def test_lookup_follows_a_job_through_its_states(app, db, charge, other):
     info = charge.lookup(db, failing)
     assert (info.state, info.attempts, info.error, info.reason) == ("dead", 2, error, "attempts_exhausted")
     assert [other.lookup(db, done), other.lookup(db, failing), charge.lookup(db, 99)] == [None] * 3
+
+
+def test_a_unique_key_names_the_job_to_look_up_or_reschedule(app, db, charge, other):
+    first = charge.using(unique_key="k").enqueue(db, Decimal(1))
+
+    assert charge.reschedule(db, unique_key="k", delay="2h") and not other.reschedule(db, unique_key="k", delay=0)
+    assert (charge.lookup(db, unique_key="k").state, other.lookup(db, unique_key="k")) == ("delayed", None)
+    assert charge.reschedule(db, unique_key="k", visible_at=datetime(2020, 1, 1, tzinfo=UTC))
+    testing.run_jobs(db, app)
+    second = other.using(unique_key="k").enqueue(db)
+    testing.run_jobs(db, app)
+
+    found = [job.lookup(db, unique_key="k") for job in (charge, other)]
+    assert [(info.msg_id, info.state) for info in found] == [(first, "done"), (second, "dead")]
+    assert not charge.reschedule(db, unique_key="k", delay=0)
 
 
 def test_cancel_removes_only_a_job_of_its_kind(db, charge, other):
@@ -119,6 +135,9 @@ def test_each_method_has_an_asynchronous_variant(app, url, other):
     [
         (lambda job, db: job.cancel(db), "either a msg_id or a unique_key"),
         (lambda job, db: job.cancel(db, 1, unique_key="k"), "either a msg_id or a unique_key"),
+        (lambda job, db: job.lookup(db), "lookup needs either a msg_id or a unique_key"),
+        (lambda job, db: job.reschedule(db, 1, unique_key="k", delay=0), "reschedule needs either a msg_id or"),
+        (lambda job, db: job.lookup(db, unique_key=7), "unique_key must have the type str, not 7"),
         (lambda job, db: job.lookup(db, "7"), "msg_id must have the type int, not '7'"),
         (lambda job, db: job.lookup(db, 2**63), "msg_id must be from 1 to"),
         (lambda job, db: job.dead_letters(db, limit=0), "limit must be from 1 to 10000, not 0"),

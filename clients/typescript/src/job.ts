@@ -104,9 +104,9 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   /** Returns a copy of the job for one of its queues, or for a queue that matches its pattern. */
   inQueue(queue: string): Job<Payload, Result, Received>;
   /** Returns a queued, running, completed or dead job of this kind, or `null` if the queue has no record of one. */
-  lookup(connection: Connection, msgId: string): Promise<JobInfo | null>;
+  lookup(connection: Connection, target: string | { uniqueKey: string }): Promise<JobInfo | null>;
   /** Changes when a queued job of this kind is due. Returns `false` if it is running, suspended or not queued. */
-  reschedule(connection: Connection, msgId: string, options: RescheduleOptions): Promise<boolean>;
+  reschedule(connection: Connection, target: string | { uniqueKey: string }, options: RescheduleOptions): Promise<boolean>;
   /** Removes a queued or running job of this kind. Returns whether there was one. */
   cancel(connection: Connection, target: string | { uniqueKey: string }, options?: CancelOptions): Promise<boolean>;
   /** Removes the queued and running jobs of this kind whose payload contains `payload`, such as `{ customer: 7 }`. Returns the count. */
@@ -235,12 +235,12 @@ export class Definition implements Job {
     return new Codec(`the result of job ${JSON.stringify(this.kind)}`, resultSchema).decode(text ?? MISSING);
   }
 
-  async lookup(connection: Connection, msgId: string): Promise<JobInfo | null> {
-    return lookup(connection, this.#scope(), msgId);
+  async lookup(connection: Connection, target: string | { uniqueKey: string }): Promise<JobInfo | null> {
+    return lookup(connection, this.#scope(), target);
   }
 
-  async reschedule(connection: Connection, msgId: string, options: RescheduleOptions): Promise<boolean> {
-    return reschedule(connection, this.#scope(), msgId, options);
+  async reschedule(connection: Connection, target: string | { uniqueKey: string }, options: RescheduleOptions): Promise<boolean> {
+    return reschedule(connection, this.#scope(), target, options);
   }
 
   async cancel(connection: Connection, target: string | { uniqueKey: string }, options: CancelOptions = {}): Promise<boolean> {

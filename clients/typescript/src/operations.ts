@@ -65,23 +65,31 @@ type Row = Omit<JobInfo, 'enqueuedAt' | 'payload' | 'headers'> & Record<'enqueue
 const errorSql = (name: string, code: string, message: string): string =>
   `CASE WHEN coalesce(${name}, ${message}) IS NOT NULL THEN json_build_object('class', ${name}, 'code', ${code}, 'message', ${message}) END`;
 
-const deadSql = (page: string): string => `SELECT d.msg_id::text AS "msgId", 'dead' AS state, d.attempts, d.enqueued_at AS "enqueuedAt",
+const deadSql = (filter: string, page: string): string => `SELECT d.msg_id::text AS "msgId", 'dead' AS state, d.attempts, d.enqueued_at AS "enqueuedAt",
   s.message::text AS payload, coalesce(s.headers, '{}')::text AS headers,
   ${errorSql('d.error_class', "s.headers #>> '{vtq_dead_letter,error_code}'", 'd.error_message')} AS error,
   d.reason, d.dead_lettered_at AS "deadLetteredAt"
-FROM vtq.dlq_find($1::text, $2::text::jsonb, ${page}) AS d, vtq.dlq_show($1::text, d.msg_id) AS s
+FROM vtq.dlq_find($1::text, ${filter}, ${page}) AS d, vtq.dlq_show($1::text, d.msg_id) AS s
 ORDER BY d.dead_lettered_at DESC, d.msg_id DESC`;
 
-const LOOKUP = `(${deadSql('1')})
+const lookupSql = (filter: string): string => `(${deadSql(filter, '1')})
 UNION ALL
 SELECT f.msg_id::text, f.state, f.attempts, f.enqueued_at, f.message::text, coalesce(f.headers, '{}')::text,
   ${errorSql('f.error_class', 'f.error_code', 'f.error_message')}, NULL, NULL
-FROM vtq.find($1::text, $2::text::jsonb || '${ANY_STATE}', 1) AS f`;
+FROM vtq.find($1::text, ${filter} || '${ANY_STATE}', 1) AS f`;
 
-const DEAD_LETTERS = deadSql('$3::text::integer, $4::text::timestamptz, $5::text::bigint');
+const LOOKUP = lookupSql('$2::text::jsonb');
+const LOOKUP_BY_KEY = `SELECT info.*
+FROM vtq.lookup_by_key($1::text, $2::text, $3::text) AS k (id), LATERAL (${lookupSql("jsonb_build_object('msg_id', k.id)")}) AS info
+WHERE k.id IS NOT NULL`;
+
+const DEAD_LETTERS = deadSql('$2::text::jsonb', '$3::text::integer, $4::text::timestamptz, $5::text::bigint');
 
 const RESCHEDULE = `SELECT vtq.reschedule($1::text, f.msg_id, make_interval(secs => a.delay), a.at) AS outcome
 FROM vtq.find($1::text, $2::text::jsonb, 1) AS f, jsonb_to_record($3::text::jsonb) AS a (delay float8, at timestamptz)`;
+const RESCHEDULE_BY_KEY = `SELECT r.outcome
+FROM jsonb_to_record($4::text::jsonb) AS a (delay float8, at timestamptz),
+  vtq.reschedule_by_key($1::text, $2::text, make_interval(secs => a.delay), a.at, $3::text) AS r`;
 
 // vtq.cancel_all would skip a message that a worker has locked for a moment.
 const cancelSql = (call: string): string => `SELECT ${call}($1::text, f.msg_id) AS cancelled FROM vtq.find($1::text, $2::text::jsonb, 10000) AS f`;
@@ -101,8 +109,10 @@ const CHANGES = {
   purge: repeatSql('vtq.dlq_purge_all($1::text, $2::text::jsonb, 10000)'),
 };
 
-export async function lookup(connection: Connection, scope: Scope, msgId: string): Promise<JobInfo | null> {
-  const [row] = await query<Row>(connection, LOOKUP, valuesOf(scope, `"msg_id":${checkId('msgId', msgId)}`));
+export async function lookup(connection: Connection, scope: Scope, target: unknown): Promise<JobInfo | null> {
+  const key = uniqueKeyOf('lookup', target);
+  const [statement, values] = key === undefined ? [LOOKUP, valuesOf(scope, idCondition(target))] : [LOOKUP_BY_KEY, [scope.queue, key, scope.kind]];
+  const [row] = await query<Row>(connection, statement, values);
   return row ? infoOf(row) : null;
 }
 
@@ -112,14 +122,15 @@ export async function cancel(connection: Connection, scope: Scope, target: unkno
   return rows.some(({ cancelled }) => cancelled);
 }
 
-export async function reschedule(connection: Connection, scope: Scope, msgId: string, options: RescheduleOptions): Promise<boolean> {
+export async function reschedule(connection: Connection, scope: Scope, target: unknown, options: RescheduleOptions): Promise<boolean> {
   const { delay, visibleAt } = checkOptions('reschedule', { ...options }, ['delay', 'visibleAt']);
   if ((delay === undefined) === (visibleAt === undefined)) {
     throw new TypeError(`the options of reschedule are ${inspect(options)}: they must have either delay or visibleAt`);
   }
   const time = delay === undefined ? { at: isoTime('visibleAt', visibleAt) } : { delay: seconds('delay', delay) };
-  const values = [...valuesOf(scope, `"msg_id":${checkId('msgId', msgId)}`), JSON.stringify(time)];
-  const [row] = await query<{ outcome: string }>(connection, RESCHEDULE, values);
+  const key = uniqueKeyOf('reschedule', target);
+  const [statement, values] = key === undefined ? [RESCHEDULE, valuesOf(scope, idCondition(target))] : [RESCHEDULE_BY_KEY, [scope.queue, key, scope.kind]];
+  const [row] = await query<{ outcome: string }>(connection, statement, [...values, JSON.stringify(time)]);
   return row?.outcome === 'rescheduled';
 }
 
@@ -185,10 +196,20 @@ function hasEmptyPart(given: unknown): boolean {
 }
 
 function conditionOf(target: unknown): string {
-  if (typeof target !== 'object' || target === null) return `"msg_id":${checkId('msgId', target)}`;
-  const { uniqueKey } = checkOptions<{ uniqueKey?: unknown }>('cancel', target, ['uniqueKey']);
+  const key = uniqueKeyOf('cancel', target);
+  return key === undefined ? idCondition(target) : `"unique_key":${JSON.stringify(key)}`;
+}
+
+function idCondition(msgId: unknown): string {
+  return `"msg_id":${checkId('msgId', msgId)}`;
+}
+
+/** Returns the key of `{ uniqueKey }`, or `undefined` if the target is not an object. */
+function uniqueKeyOf(method: string, target: unknown): string | undefined {
+  if (typeof target !== 'object' || target === null) return undefined;
+  const { uniqueKey } = checkOptions<{ uniqueKey?: unknown }>(method, target, ['uniqueKey']);
   if (typeof uniqueKey !== 'string') throw new TypeError(`uniqueKey is ${inspect(uniqueKey)}: it must be a string`);
-  return `"unique_key":${JSON.stringify(uniqueKey)}`;
+  return uniqueKey;
 }
 
 /** Returns the queue and the filter. The condition is JSON text, because a double cannot hold every ID. */

@@ -129,6 +129,23 @@ test('reschedule changes only a waiting job of its own kind', async () => {
   for (const options of [undefined, {}, { delay: 1, visibleAt: new Date() }]) await assert.rejects(job.reschedule(pool, id, options), TypeError);
 });
 
+test('a unique key names the job to look up or reschedule', async () => {
+  const { app, job, other } = await setUp('keyed');
+  const key = { uniqueKey: 'key "7"' };
+  await job.enqueue(pool, 1, key);
+
+  assert.deepEqual([await job.reschedule(pool, key, { delay: '2h' }), await other.reschedule(pool, key, { delay: 0 })], [true, false]);
+  assert.deepEqual([(await job.lookup(pool, key)).state, await other.lookup(pool, key)], ['delayed', null]);
+  assert.equal(await job.reschedule(pool, key, { visibleAt: new Date(0) }), true);
+  await drain(app);
+  await other.enqueue(pool, -1, key);
+  await drain(app);
+
+  assert.deepEqual([(await job.lookup(pool, key)).state, (await other.lookup(pool, key)).state], ['done', 'dead']);
+  assert.equal(await job.reschedule(pool, key, { delay: 0 }), false);
+  for (const target of [{}, { uniqueKey: 7 }, { key: 'a' }]) await assert.rejects(job.lookup(pool, target), TypeError);
+});
+
 test('an interval is declared or added', async () => {
   const app = new App({ databaseUrl });
   const job = app.job('sync', { queue: 'intervals', schedule: every('90m') }, () => {});

@@ -79,6 +79,8 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "restore",
             "run_now",
             "reschedule",
+            "reschedule_by_key",
+            "lookup_by_key",
             "interrupt",
             "resend",
             "attempts",

@@ -157,3 +157,18 @@ async fn ordinary_grants_are_enough_on_a_shard() {
     );
     assert_eq!(shards.sql(1, &sent).await, "1");
 }
+
+#[tokio::test]
+async fn a_key_is_looked_up_and_rescheduled_only_on_its_shard() {
+    let shards = Shards::joined(2).await;
+    let key = shards.key_of_last("k").await;
+    shards.send_unique(&key).await;
+    let id = Some((1 << 45) + 1);
+
+    assert_eq!(shards.queue.lookup_by_key(&key).await.unwrap(), id);
+    assert_eq!(shards.queue.reschedule_by_key(&key, LIMIT).await.unwrap().1, id);
+    for call in [format!("lookup_by_key('q', '{key}')"), format!("reschedule_by_key('q', '{key}', '1 h')")] {
+        let error = shards.answer(0, &format!("SELECT vtq.{call}")).await.unwrap_err();
+        assert!(error.starts_with("VT008"), "{error}");
+    }
+}

@@ -166,16 +166,21 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         """Like `progress`, for an asynchronous connection."""
         return await _progress.aread(conn, self._queue_name(), msg_id)
 
-    def lookup(self, conn: Connection, msg_id: int, /) -> JobInfo | None:
+    def lookup(
+        self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None
+    ) -> JobInfo | None:
         """Returns a queued, running, completed or dead job of this kind, or `None`.
 
         A completed job is found while the queue's archive has it. A cancelled job is not found.
+        A `unique_key` names the newest queued job, or else the newest completed or dead one.
         """
-        return _operate.parse_one(_drivers.fetch(conn, _operate.LOOKUP, self._requests().one(msg_id)))
+        return _operate.parse_one(_drivers.fetch(conn, *self._requests().lookup(msg_id, unique_key)))
 
-    async def alookup(self, conn: Connection, msg_id: int, /) -> JobInfo | None:
+    async def alookup(
+        self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None
+    ) -> JobInfo | None:
         """Like `lookup`, for an asynchronous connection."""
-        return _operate.parse_one(await _drivers.afetch(conn, _operate.LOOKUP, self._requests().one(msg_id)))
+        return _operate.parse_one(await _drivers.afetch(conn, *self._requests().lookup(msg_id, unique_key)))
 
     def cancel(
         self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None, keep: bool = False
@@ -195,21 +200,35 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return await _drivers.awrite(conn, statement, self._requests().cancel(msg_id, unique_key)) == "true"
 
     def reschedule(
-        self, conn: Connection, msg_id: int, /, *, delay: Duration | None = None, visible_at: datetime | None = None
+        self,
+        conn: Connection,
+        msg_id: int | None = None,
+        /,
+        *,
+        unique_key: str | None = None,
+        delay: Duration | None = None,
+        visible_at: datetime | None = None,
     ) -> bool:
         """Makes a queued job of this kind due after `delay`, or at `visible_at`. It keeps its ID, attempts and keys.
 
-        Returns `False` if the job is running, suspended or not queued.
+        A `unique_key` names the newest queued job. Returns `False` if the job is running, suspended or not queued.
         """
-        request = self._requests().reschedule(msg_id, delay, visible_at)
-        return _drivers.write(conn, _operate.RESCHEDULE, request) == "true"
+        statement, request = self._requests().reschedule(msg_id, unique_key, delay, visible_at)
+        return _drivers.write(conn, statement, request) == "true"
 
     async def areschedule(
-        self, conn: Connection, msg_id: int, /, *, delay: Duration | None = None, visible_at: datetime | None = None
+        self,
+        conn: Connection,
+        msg_id: int | None = None,
+        /,
+        *,
+        unique_key: str | None = None,
+        delay: Duration | None = None,
+        visible_at: datetime | None = None,
     ) -> bool:
         """Like `reschedule`, for an asynchronous connection."""
-        request = self._requests().reschedule(msg_id, delay, visible_at)
-        return await _drivers.awrite(conn, _operate.RESCHEDULE, request) == "true"
+        statement, request = self._requests().reschedule(msg_id, unique_key, delay, visible_at)
+        return await _drivers.awrite(conn, statement, request) == "true"
 
     def cancel_all(self, conn: Connection, payload: object, /, *, keep: bool = False) -> int:
         """Removes the queued and running jobs of this kind whose payload contains `payload`. Returns the count.

@@ -19,7 +19,7 @@ _STATES = '["ready", "in_flight", "delayed", "retrying", "waiting", "exhausted",
 _DEAD_LETTER = """json_build_array(d.msg_id, 'dead', d.attempts, d.enqueued_at, s.message::text, s.headers::text,
     d.error_class, s.headers -> 'vtq_dead_letter' ->> 'error_code', d.error_message, d.reason, d.dead_lettered_at)"""
 
-LOOKUP = f"""
+_LOOKUP = f"""
 SELECT coalesce(
     (SELECT json_build_array(f.msg_id, f.state, f.attempts, f.enqueued_at, f.message::text, f.headers::text,
         f.error_class, f.error_code, f.error_message, NULL, NULL)
@@ -27,15 +27,26 @@ SELECT coalesce(
     (SELECT {_DEAD_LETTER} FROM vtq.dlq_find(a.queue, a.filter, 1) AS d, vtq.dlq_show(a.queue, d.msg_id) AS s),
     'null'
 )::text
-FROM {_ARGUMENTS}
+"""
+_LOOKUP_BY_ID = f"{_LOOKUP} FROM {_ARGUMENTS}"
+_LOOKUP_BY_KEY = f"""
+SELECT CASE WHEN msg_id IS NULL THEN 'null' ELSE ({_LOOKUP}) END
+FROM jsonb_to_record($1::text::jsonb) AS k (queue text, unique_key text, kind text),
+    vtq.lookup_by_key(k.queue, k.unique_key, k.kind) AS msg_id,
+    LATERAL (SELECT k.queue, jsonb_build_object('msg_id', msg_id)) AS a (queue, filter)
 """
 
-RESCHEDULE = """
+_RESCHEDULE_BY_ID = """
 SELECT coalesce(
     bool_or(vtq.reschedule(a.queue, f.msg_id, make_interval(secs => a.delay), a.visible_at) = 'rescheduled'), false
 )::text
 FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filter jsonb, delay float8, visible_at timestamptz),
     vtq.find(a.queue, a.filter, 1) AS f
+"""
+_RESCHEDULE_BY_KEY = """
+SELECT (r.outcome = 'rescheduled')::text
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, unique_key text, kind text, delay float8, visible_at timestamptz),
+    vtq.reschedule_by_key(a.queue, a.unique_key, make_interval(secs => a.delay), a.visible_at, a.kind) AS r
 """
 
 # Unlike vtq.cancel_all, vtq.cancel waits for a message that another transaction has locked.
@@ -131,20 +142,34 @@ class Requests:
     def one(self, msg_id: int) -> str:
         return self._record({"msg_id": _id("msg_id", msg_id)})
 
+    def lookup(self, msg_id: int | None, unique_key: str | None) -> tuple[str, str]:
+        """Returns the statement and its parameter."""
+        _check_target("lookup", msg_id, unique_key)
+        if msg_id is not None:
+            return _LOOKUP_BY_ID, self.one(msg_id)
+        return _LOOKUP_BY_KEY, self._by_key(unique_key)
+
     def cancel(self, msg_id: int | None, unique_key: str | None) -> str:
-        if (msg_id is None) == (unique_key is None):
-            raise TypeError(f"cancel needs either a msg_id or a unique_key, not {msg_id!r} and {unique_key!r}")
+        _check_target("cancel", msg_id, unique_key)
         if msg_id is not None:
             return self.one(msg_id)
         return self._record({"unique_key": _options.typed("unique_key", unique_key, str)})
 
-    def reschedule(self, msg_id: int, delay: _options.Duration | None, visible_at: datetime | None) -> str:
+    def reschedule(
+        self, msg_id: int | None, unique_key: str | None, delay: _options.Duration | None, visible_at: datetime | None
+    ) -> tuple[str, str]:
+        """Returns the statement and its parameter."""
+        _check_target("reschedule", msg_id, unique_key)
         if (delay is None) == (visible_at is None):
             raise TypeError(f"reschedule needs either delay or visible_at, not {delay!r} and {visible_at!r}")
-        conditions: dict[str, object] = {"msg_id": _id("msg_id", msg_id)}
+        due: dict[str, object]
         if delay is None:
-            return self._record(conditions, visible_at=_options.timestamp("visible_at", visible_at))
-        return self._record(conditions, delay=_options.seconds("delay", delay))
+            due = {"visible_at": _options.timestamp("visible_at", visible_at)}
+        else:
+            due = {"delay": _options.seconds("delay", delay)}
+        if msg_id is not None:
+            return _RESCHEDULE_BY_ID, self._record({"msg_id": _id("msg_id", msg_id)}, **due)
+        return _RESCHEDULE_BY_KEY, self._by_key(unique_key, **due)
 
     def cancel_all(self, payload: object, forms: list[Filter], keep: bool) -> str:
         forms = [form for form in forms if not _has_empty_part(_json.loads(form.text))]
@@ -185,9 +210,18 @@ class Requests:
             raise TypeError(f"msg_ids must be a list of message IDs, not {msg_ids!r}")
         return self._record({"msg_id": [_id("each of msg_ids", msg_id) for msg_id in msg_ids]})
 
+    def _by_key(self, unique_key: str | None, **arguments: object) -> str:
+        key = _options.typed("unique_key", unique_key, str)
+        return json.dumps({"queue": self._queue, "unique_key": key, "kind": self._kind, **arguments})
+
     def _record(self, conditions: dict[str, object], **arguments: object) -> str:
         selection = {**conditions, "headers": {KIND_HEADER: self._kind}}
         return json.dumps({"queue": self._queue, "filter": selection, **arguments})
+
+
+def _check_target(method: str, msg_id: int | None, unique_key: str | None) -> None:
+    if (msg_id is None) == (unique_key is None):
+        raise TypeError(f"{method} needs either a msg_id or a unique_key, not {msg_id!r} and {unique_key!r}")
 
 
 def cancel_statement(keep: bool) -> str:

@@ -283,10 +283,16 @@ pub(crate) struct KeysArgs {
 /// delivery. Each setting is listed with its source: the message, the queue or the default. Exits with 1 if there is no record
 /// of the message.
 #[derive(Debug, clap::Args)]
+#[command(override_usage = "\
+vtq explain [OPTIONS] <QUEUE/ID>...
+       vtq explain [OPTIONS] <QUEUE> --unique-key <KEY>")]
 pub(crate) struct ExplainArgs {
     /// The message, as QUEUE/ID or QUEUE ID
     #[arg(required = true, num_args = 1..=2, value_name = "QUEUE/ID")]
     pub(crate) words: Vec<String>,
+    /// Show the newest message with this unique key, preferring a queued one. Name only the queue, without an ID
+    #[arg(long, value_name = "KEY")]
+    pub(crate) unique_key: Option<String>,
 }
 
 /// List a message's unsuccessful deliveries.

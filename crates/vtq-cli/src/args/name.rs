@@ -20,6 +20,17 @@ pub(crate) fn message(words: &[String]) -> anyhow::Result<(QueueName, MessageId)
     }
 }
 
+/// Reads the queue of a command that names its message with `--unique-key`.
+pub(crate) fn queue_of_key(words: &[String]) -> anyhow::Result<QueueName> {
+    match words {
+        [queue] if !queue.contains('/') => Ok(QueueName::new(queue)?),
+        _ => bail!(
+            "{:?} is not a queue: with --unique-key, name only the queue, without an ID",
+            words.join(" ")
+        ),
+    }
+}
+
 /// Reads leases.
 pub(crate) fn leases(words: &[String]) -> anyhow::Result<Vec<OfQueue<Lease>>> {
     by_queue(words, |text| {

@@ -1,10 +1,11 @@
 //! `vtq explain`: a message's state and history.
 
 use anyhow::Context;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
+use vtq::{MessageId, Queue};
 
-use crate::args::Global;
 use crate::args::message::ExplainArgs;
+use crate::args::{Global, name};
 use crate::exit::Exit;
 use crate::output::{Cell, Output, Table, clean, error_line};
 use crate::support::{attempts, locate, steps};
@@ -39,8 +40,23 @@ const HOLDER: [&str; 8] = ["kind", "worker_id", "host", "pid", "heartbeat_age_s"
 const BREAKER: [&str; 3] = ["opened_at", "workers", "last_error"];
 
 pub(super) async fn run(global: &Global, output: Output, args: &ExplainArgs) -> anyhow::Result<Exit> {
-    let (name, id) = locate::resolve(global, &args.words, locate::ANYWHERE).await?;
+    let Some(key) = &args.unique_key else {
+        let (name, id) = locate::resolve(global, &args.words, locate::ANYWHERE).await?;
+        return explain(&global.connect().await?.queue(&name)?, output, id).await;
+    };
+    let name = name::queue_of_key(&args.words)?;
     let queue = global.connect().await?.queue(&name)?;
+    if let Some(id) = queue.lookup_by_key(key).await? {
+        return explain(&queue, output, id).await;
+    }
+    let remark = format!("{name}: no queued, dead or archived message has the unique key \"{}\"", clean(key));
+    let document = json!({"queue": name.as_str(), "msg_id": null, "where": "gone"});
+    output.done_or_remark(false, &remark, &remark, &document)?;
+    Ok(Exit::Nothing)
+}
+
+async fn explain(queue: &Queue, output: Output, id: MessageId) -> anyhow::Result<Exit> {
+    let name = queue.name();
     let explanation = queue.explain(id).await?;
     let facts: Map<String, Value> =
         serde_json::from_str(explanation.get()).context("vtq.explain did not return a JSON object")?;

@@ -218,3 +218,27 @@ async fn explain_of_an_unknown_message_exits_with_1() {
 
     assert!(text.contains("no message with this ID was sent"), "{text}");
 }
+
+#[tokio::test]
+async fn a_unique_key_names_the_message_to_explain_or_reschedule() {
+    let cli = Cli::with_queues(&["orders"]).await;
+    cli.run(&["send", "orders", "1", "--unique-key", "k"]).done();
+    let explain = |name, key| cli.run(&["explain", name, "--unique-key", key, "--json"]);
+    let reschedule =
+        |name, key| cli.run(&["reschedule", name, "--unique-key", key, "--delay", "2h", "--json"]);
+
+    assert_eq!(
+        reschedule("orders", "k").json(),
+        json!({"queue": "orders", "msg_id": 1, "outcome": "rescheduled"})
+    );
+    assert_eq!(explain("orders", "k").json()["state"], "delayed");
+
+    for ran in [explain("orders", "other"), reschedule("orders", "other")] {
+        ran.expect(1);
+        assert_eq!(ran.json().get("msg_id"), Some(&json!(null)));
+    }
+    for ran in [explain("orders/1", "k"), reschedule("orders/1", "k")] {
+        ran.expect(2);
+        assert!(ran.stderr().contains("name only the queue"));
+    }
+}

@@ -8,7 +8,7 @@ use crate::admin::undo::Undo;
 use crate::error::Result;
 use crate::message::MessageId;
 use crate::name::QueueName;
-use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule};
+use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule, reschedule_by_key};
 use crate::queue::{Queue, run};
 use crate::shards::merge::{Batch, Merge, merge_fields};
 use crate::sql::call::{self, Caller, Driver, column};
@@ -78,6 +78,19 @@ impl Queue {
     /// `vtq.reschedule`
     pub async fn reschedule(&self, id: MessageId, due: impl Into<DueTime>) -> Result<RescheduleOutcome> {
         run!(self.vtq.of_id(id).await?, "reschedule a message of", reschedule, &self.name, id, due.into())
+    }
+
+    /// Like [`reschedule`](Self::reschedule), for the newest queued message with this unique key. Also returns its ID.
+    ///
+    /// # SQL
+    /// `vtq.reschedule_by_key`
+    pub async fn reschedule_by_key(
+        &self,
+        unique_key: &str,
+        due: impl Into<DueTime>,
+    ) -> Result<(RescheduleOutcome, Option<MessageId>)> {
+        let shard = self.vtq.shard_for(Some(unique_key)).await?;
+        run!(shard, "reschedule a message of", reschedule_by_key, &self.name, unique_key, due.into())
     }
 
     /// Makes a delayed or retrying message due now. Returns `false` for any other message.

@@ -129,6 +129,17 @@ impl FromRow for (Option<Box<RawValue>>, Box<RawValue>) {
 
 /// Inspecting individual messages.
 impl Queue {
+    /// Returns the ID of the newest queued message with this unique key, or else of the newest dead letter or archived
+    /// message. Pass it to [`outcomes`](Self::outcomes), [`show`](Self::show) or [`explain`](Self::explain).
+    ///
+    /// # SQL
+    /// `vtq.lookup_by_key`
+    pub async fn lookup_by_key(&self, unique_key: &str) -> Result<Option<MessageId>> {
+        let statement = "SELECT msg_id FROM vtq.lookup_by_key($1, $2) AS msg_id WHERE msg_id IS NOT NULL";
+        let shard = self.vtq.shard_for(Some(unique_key)).await?;
+        self.query("look up a message of", statement, &[&self.name.as_str(), &unique_key]).on(shard).await
+    }
+
     /// Returns the status of each message since it was sent or last redriven, in input order.
     ///
     /// # SQL

@@ -32,7 +32,7 @@ use crate::message::{Lease, Message, MessageId};
 use crate::name::QueueName;
 use crate::queue::Queue;
 use crate::queue::read::{self, ReadOptions};
-use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule};
+use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule, reschedule_by_key};
 use crate::queue::result;
 use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
 use crate::queue::settle::{self, Fate, Settled};
@@ -195,6 +195,15 @@ impl<C: GenericClient> QueueOn<'_, C> {
     /// As [`Queue::reschedule`].
     pub async fn reschedule(&self, id: MessageId, due: impl Into<DueTime>) -> Result<RescheduleOutcome> {
         reschedule(self.client, self.name, id, due.into()).await
+    }
+
+    /// As [`Queue::reschedule_by_key`], on this connection's shard.
+    pub async fn reschedule_by_key(
+        &self,
+        unique_key: &str,
+        due: impl Into<DueTime>,
+    ) -> Result<(RescheduleOutcome, Option<MessageId>)> {
+        reschedule_by_key(self.client, self.name, unique_key, due.into()).await
     }
 
     /// As [`Queue::run_now`].

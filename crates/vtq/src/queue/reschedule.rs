@@ -21,6 +21,16 @@ pub enum DueTime {
     At(DateTime<Utc>),
 }
 
+impl DueTime {
+    /// Returns the SQL arguments `delay` and `visible_at`.
+    fn arguments(self) -> (Option<Interval>, Option<DateTime<Utc>>) {
+        match self {
+            Self::In(delay) => (Some(Interval(delay)), None),
+            Self::At(at) => (None, Some(at)),
+        }
+    }
+}
+
 impl From<Duration> for DueTime {
     fn from(delay: Duration) -> Self {
         Self::In(delay)
@@ -54,17 +64,34 @@ pub(crate) async fn reschedule<C: Driver>(
     id: MessageId,
     due: DueTime,
 ) -> Result<RescheduleOutcome> {
-    let (delay, visible_at) = match due {
-        DueTime::In(delay) => (Some(Interval(delay)), None),
-        DueTime::At(at) => (None, Some(at)),
-    };
+    let (delay, visible_at) = due.arguments();
     let what = format!("reschedule a message of queue `{queue}`");
     let params: Params<'_> = &[&queue.as_str(), &id, &delay, &visible_at];
     let outcome: String = call::value(client, &what, "SELECT vtq.reschedule($1, $2, $3, $4)", params).await?;
-    Ok(match outcome.as_str() {
+    Ok(outcome_of(&outcome))
+}
+
+pub(crate) async fn reschedule_by_key<C: Driver>(
+    client: &C,
+    queue: &QueueName,
+    unique_key: &str,
+    due: DueTime,
+) -> Result<(RescheduleOutcome, Option<MessageId>)> {
+    const STATEMENT: &str =
+        "SELECT concat_ws(' ', outcome, msg_id) FROM vtq.reschedule_by_key($1, $2, $3, $4)";
+    let (delay, visible_at) = due.arguments();
+    let what = format!("reschedule a message of queue `{queue}`");
+    let params: Params<'_> = &[&queue.as_str(), &unique_key, &delay, &visible_at];
+    let answer: String = call::value(client, &what, STATEMENT, params).await?;
+    let (outcome, id) = answer.split_once(' ').unwrap_or((&answer, ""));
+    Ok((outcome_of(outcome), id.parse().ok()))
+}
+
+fn outcome_of(word: &str) -> RescheduleOutcome {
+    match word {
         "rescheduled" => RescheduleOutcome::Rescheduled,
         "running" => RescheduleOutcome::Running,
         "suspended" => RescheduleOutcome::Suspended,
         _ => RescheduleOutcome::Missing,
-    })
+    }
 }

@@ -36,7 +36,8 @@ pub(super) const TRY_STEPS: &str = "vtq.redrive_reopening";
 pub(super) const TRY_SITUATIONS: &str = "ended_backoff reset_tries kept_failure late_children";
 
 /// The further steps of the seeds with `BY_ID_SEED`. The second needs jobs with steps.
-pub(super) const BY_ID_STEPS: &str = "vtq.reschedule vtq.cancel_with_undo vtq._cancel_by_payload";
+pub(super) const BY_ID_STEPS: &str =
+    "vtq.reschedule vtq.reschedule_by_key vtq.cancel_with_undo vtq._cancel_by_payload";
 pub(super) const FAMILY_STEPS: &str = "vtq.redrive_family";
 
 /// The model calls this too, but a history is too short for any retention to remove a message.

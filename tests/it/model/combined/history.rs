@@ -440,7 +440,12 @@ impl<'a> History<'a> {
                         self.log(session, &format!("-- {code}"));
                         Check::rejection(code, &pending.statement, &visibility, self.now)?;
                     }
-                    "22023" if matches!(pending.statement.call, Call::Reschedule { .. }) => {
+                    "22023"
+                        if matches!(
+                            pending.statement.call,
+                            Call::Reschedule { .. } | Call::RescheduleByKey { .. }
+                        ) =>
+                    {
                         self.log(session, "-- 22023");
                         Check::rejection("22023", &pending.statement, &visibility, self.now)?;
                     }

@@ -171,6 +171,9 @@ impl Statement {
             Call::RunNow(Selection::One(_)) => format!("vtq.run_now('{q}', {id})"),
             Call::RunNow(Selection::Matching(filter)) => format!("vtq.run_now_all('{q}', {})", filter.sql()),
             Call::Reschedule { delay, .. } => format!("vtq.reschedule('{q}', {id}, '{delay} h')"),
+            Call::RescheduleByKey { key, delay } => {
+                format!("vtq.reschedule_by_key('{q}', 'k{key}', '{delay} h')")
+            }
             // Both functions wait for a locked message, and no other message has this payload.
             Call::CancelWithUndo { n, operation } if operation % 2 == 0 => {
                 let filter = Filter::Payload(*n).sql();

@@ -73,6 +73,10 @@ pub(super) enum Call {
         n: i64,
         delay: i64,
     },
+    RescheduleByKey {
+        key: u8,
+        delay: i64,
+    },
     CancelWithUndo {
         n: i64,
         operation: i64,

@@ -50,3 +50,48 @@ async fn invalid_times_are_rejected() {
         assert_eq!(s.code(&format!("SELECT vtq.reschedule('q', 1, {time})")).await, "22023", "{time}");
     }
 }
+
+#[tokio::test]
+async fn a_key_names_its_newest_queued_copy_before_any_that_has_ended() {
+    const SEND: &str = "SELECT vtq.send('q', '1', unique_key => 'k', unique_until => 'started')";
+    let s = Session::with_queue("{}").await;
+    let queue = vtq::Vtq::connect(s.url()).await.unwrap().queue("q").unwrap();
+
+    for (change, found, rescheduled) in [
+        ("SELECT", None, (Missing, None)),
+        (SEND, Some(1), (Rescheduled, Some(1))),
+        ("SELECT vtq.read('q', '1 h')", Some(1), (Running, Some(1))),
+        (SEND, Some(2), (Rescheduled, Some(2))),
+        ("SELECT vtq.ack_one('q', 1, 1); SELECT vtq.read('q', '1 h')", Some(2), (Running, Some(2))),
+        ("SELECT vtq.dead_letter('q', 2, 1)", Some(2), (Missing, None)),
+        (SEND, Some(3), (Rescheduled, Some(3))),
+        ("SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q')", Some(3), (Missing, None)),
+        ("SELECT vtq.redrive('q', 2)", Some(2), (Rescheduled, Some(2))),
+    ] {
+        s.run(change).await;
+
+        assert_eq!(queue.lookup_by_key("k").await.unwrap(), found, "{change}");
+        assert_eq!(queue.reschedule_by_key("k", Duration::ZERO).await.unwrap(), rescheduled, "{change}");
+    }
+    for call in
+        ["lookup_by_key('q', NULL)", "reschedule_by_key('q', NULL, '1 h')", "reschedule_by_key('q', 'other')"]
+    {
+        assert_eq!(s.code(&format!("SELECT vtq.{call}")).await, "22023", "{call}");
+    }
+}
+
+#[tokio::test]
+async fn a_reader_looks_up_a_key_and_only_an_operator_reschedules_it() {
+    const RESCHEDULE: &str = "SELECT outcome FROM vtq.reschedule_by_key('q', 'k', '1 h')";
+    let s = Session::with_queue("{}").await;
+    let role = format!("{}_staff", s.database());
+    s.run("SELECT vtq.send('q', '1', unique_key => 'k')").await;
+
+    s.run(&format!("CREATE ROLE {role}; SELECT vtq.grant('q', '{role}', 'read'); SET ROLE {role}")).await;
+    let ids = "SELECT vtq.lookup_by_key('q', key) FROM unnest('{k,other}'::text[]) AS key";
+    assert_eq!(s.values::<Option<i64>>(ids).await, [Some(1), None]);
+    assert_eq!(s.code(RESCHEDULE).await, "42501");
+
+    s.run(&format!("RESET ROLE; SELECT vtq.grant('q', '{role}', 'operate'); SET ROLE {role}")).await;
+    assert_eq!(s.value::<String>(RESCHEDULE).await, "rescheduled");
+}

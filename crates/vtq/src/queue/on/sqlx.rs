@@ -7,7 +7,7 @@ use crate::client::Vtq;
 use crate::error::Result;
 use crate::message::{Lease, MessageId};
 use crate::name::QueueName;
-use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule};
+use crate::queue::reschedule::{DueTime, RescheduleOutcome, reschedule, reschedule_by_key};
 use crate::queue::send::{self, Outgoing, SendOptions, SendReport};
 use crate::queue::settle::{self, Settled};
 use crate::queue::step::{self, SignalOutcome};
@@ -123,6 +123,15 @@ impl<C: SqlxConnection> QueueOnSqlx<'_, C> {
     /// As [`Queue::reschedule`].
     pub async fn reschedule(&mut self, id: MessageId, due: impl Into<DueTime>) -> Result<RescheduleOutcome> {
         reschedule(&Sqlx::new(self.connection), self.name, id, due.into()).await
+    }
+
+    /// As [`Queue::reschedule_by_key`], on this connection's shard.
+    pub async fn reschedule_by_key(
+        &mut self,
+        unique_key: &str,
+        due: impl Into<DueTime>,
+    ) -> Result<(RescheduleOutcome, Option<MessageId>)> {
+        reschedule_by_key(&Sqlx::new(self.connection), self.name, unique_key, due.into()).await
     }
 
     /// As [`Queue::signal`]. Until the transaction ends, no outcome can be recorded for the job.

@@ -8,9 +8,14 @@ use super::Generator;
 
 impl Generator {
     pub(super) fn call_by_id(&mut self, queue: Queue, world: &World) -> Option<Call> {
-        let n = self.some_message(world.queued(queue), world)?.payload.n;
+        let message = self.some_message(world.queued(queue), world)?;
+        let n = message.payload.n;
         Some(if self.rng.random_bool(0.8) {
-            Call::Reschedule { n, delay: self.pick(&[0, 1, 1, 2]) }
+            let delay = self.pick(&[0, 1, 1, 2]);
+            match message.key {
+                Some(key) if n % 2 == 0 => Call::RescheduleByKey { key, delay },
+                _ => Call::Reschedule { n, delay },
+            }
         } else {
             Call::CancelWithUndo { n, operation: self.number() }
         })

@@ -2,15 +2,33 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::super::jobs::{CHILDREN, JobStep, StepState};
 use super::super::step::{Filter, Redrive, RedriveFunction, operation_id};
-use super::super::world::{Id, Message, Queue, Stage};
+use super::super::world::{Id, Message, Queue, Stage, World};
 use super::{Check, Verdict};
 
 impl Check<'_> {
-    pub(super) fn reschedule(&mut self, delay: i64) -> Verdict {
-        let (id, due) = (self.target(), self.now.plus(delay));
-        if self.rows[0] == "missing" {
+    /// A key names its holder, or else the newest queued message that has it.
+    pub(super) fn reschedule_by_key(&mut self, key: u8, delay: i64) -> Verdict {
+        let (queue, row) = (self.queue, &self.rows[0]);
+        let named = |world: &World| {
+            let copies = world.queued(queue).filter(|m| m.key == Some(key));
+            copies.max_by_key(|m| (m.observed.holds_key, m.id)).map(|m| m.id)
+        };
+        let id = row["msg_id"].as_i64().map(|msg_id| Id(queue, msg_id));
+        ensure!(self.may_have_seen(|world| named(world) == id), "the key has named the wrong message\n{row}");
+        let Some(id) = id else {
+            ensure!(row["outcome"] == "missing", "a key without a message returned {row}");
+            return Ok(());
+        };
+        self.reschedule(id, &row["outcome"], delay)
+    }
+
+    pub(super) fn reschedule(&mut self, id: Id, outcome: &Value, delay: i64) -> Verdict {
+        let due = self.now.plus(delay);
+        if outcome == "missing" {
             ensure!(self.may_miss(|world| world.get_queued(id).is_some()), "{id} was not found");
             return Ok(());
         }
@@ -22,11 +40,7 @@ impl Check<'_> {
         } else {
             "rescheduled"
         };
-        ensure!(
-            self.rows[0] == expected,
-            "rescheduling {id} returned {} instead of {expected}",
-            self.rows[0]
-        );
+        ensure!(outcome == expected, "rescheduling {id} returned {outcome} instead of {expected}");
         if expected != "rescheduled" {
             return Ok(());
         }
@@ -45,6 +59,10 @@ impl Check<'_> {
 
     pub(super) fn may_expire_within(&self, delay: i64) -> bool {
         self.before.get_queued(self.target()).is_some_and(|m| m.is_expired(self.now.plus(delay)))
+    }
+
+    pub(super) fn may_copy_expire_within(&self, key: u8, delay: i64) -> bool {
+        self.before.queued(self.queue).any(|m| m.key == Some(key) && m.is_expired(self.now.plus(delay)))
     }
 
     pub(super) fn cancel_with_undo(&mut self, operation: i64) -> Verdict {

@@ -113,7 +113,8 @@ impl<'a> Check<'a> {
             }
             Call::SetLimit(limit) => self.after.options[self.queue as usize].exclusive_limit = *limit,
             Call::SetPausing(pauses) => self.after.options[self.queue as usize].pauses_groups = *pauses,
-            Call::Reschedule { delay, .. } => self.reschedule(*delay)?,
+            Call::Reschedule { delay, .. } => self.reschedule(self.target(), &self.rows[0], *delay)?,
+            Call::RescheduleByKey { key, delay } => self.reschedule_by_key(*key, *delay)?,
             Call::CancelWithUndo { operation, .. } => self.cancel_with_undo(*operation)?,
             Call::RedriveFamily { .. } => self.redrive_family()?,
             Call::RunNow(selection) => self.run_now(*selection)?,
@@ -155,6 +156,7 @@ impl<'a> Check<'a> {
                 Call::RenameQueue(name) => check.may_reject_rename(name),
                 Call::StartRedrive { .. } => check.may_reject_start(),
                 Call::Reschedule { delay, .. } => check.may_expire_within(delay),
+                Call::RescheduleByKey { key, delay } => check.may_copy_expire_within(key, delay),
                 Call::Signal { .. } => check.may_reject_signal(),
                 _ => check.may_reject_batch(code),
             };
