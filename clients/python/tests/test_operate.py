@@ -105,6 +105,18 @@ def test_dead_letters_are_paged_retried_and_purged(app, db, charge, other):
     assert len(testing.enqueued(db, charge)) == 3 and len(other.dead_letters(db)) == 1
 
 
+def test_dead_letters_are_purged_by_age_and_retried_up_to_a_limit(app, db, charge, other):
+    other.enqueue(db)
+    ids = vtq.enqueue_batch(db, [charge.prepare(Decimal(-1))] * 5)
+    testing.run_jobs(db, app)
+    db.execute("UPDATE vtq.default_dlq SET dead_lettered_at = now() - (7 - msg_id) * interval '1 day'")
+
+    assert charge.purge_dead_letters(db, older_than="84h") == 2
+    assert [charge.retry_dead_letters(db, [], limit=2), charge.retry_dead_letters(db, limit=2)] == [0, 2]
+    assert [info.msg_id for info in charge.dead_letters(db)] == ids[4:]
+    assert len(other.dead_letters(db)) == 1
+
+
 @pytest.mark.parametrize("method", ["retry_dead_letters", "purge_dead_letters"])
 def test_all_dead_letters_means_more_than_one_page(app, db, other, method):
     other.enqueue(db)
@@ -141,6 +153,8 @@ def test_each_method_has_an_asynchronous_variant(app, url, other):
         (lambda job, db: job.lookup(db, "7"), "msg_id must have the type int, not '7'"),
         (lambda job, db: job.lookup(db, 2**63), "msg_id must be from 1 to"),
         (lambda job, db: job.dead_letters(db, limit=0), "limit must be from 1 to 10000, not 0"),
+        (lambda job, db: job.retry_dead_letters(db, limit=0), "limit must be from 1 to 10000, not 0"),
+        (lambda job, db: job.purge_dead_letters(db, older_than=-1), "older_than must be finite and not negative"),
         (lambda job, db: job.purge_dead_letters(db, 7), "msg_ids must be a list of message IDs, not 7"),
         (lambda job, db: vtq.PermanentError("no", code=7), "code must have the type str, not 7"),
     ],

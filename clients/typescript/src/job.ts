@@ -26,7 +26,7 @@ import {
   toSql,
   UNIQUE_OPTIONS,
 } from './options.js';
-import { cancel, cancelAll, type CancelOptions, changeDeadLetters, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type PayloadFilter, reschedule, type RescheduleOptions, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
+import { cancel, cancelAll, type CancelOptions, type DeadLetterOptions, deadLetters, type JobInfo, lookup, type PayloadFilter, purgeDeadLetters, reschedule, type RescheduleOptions, retryDeadLetters, savedSteps, type Scope, signal, type SignalOutcome } from './operations.js';
 import { isPattern, matches } from './patterns.js';
 import { Codec, decodeResult, type Json, MISSING, type Unless } from './payload.js';
 import { type Progress, readProgress } from './progress.js';
@@ -117,10 +117,10 @@ export interface Job<Payload = unknown, Result = unknown, Received = Json<Result
   savedSteps(connection: Connection, msgId: string): Promise<Map<string, unknown>>;
   /** Returns a page of this kind's dead letters, newest first. */
   deadLetters(connection: Connection, options?: DeadLetterOptions): Promise<JobInfo[]>;
-  /** Retries the given dead letters, or else all of this kind, and returns the count. An empty array selects none. */
-  retryDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number>;
-  /** Deletes the given dead letters, or else all of this kind, and returns the count. An empty array selects none. */
-  purgeDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number>;
+  /** Retries the dead letters with these IDs, the oldest up to `limit`, or else all of this kind, and returns the count. An empty array selects none. */
+  retryDeadLetters(connection: Connection, selection?: readonly string[] | { limit: number }): Promise<number>;
+  /** Deletes the dead letters with these IDs, those older than `olderThan`, or else all of this kind, and returns the count. An empty array selects none. */
+  purgeDeadLetters(connection: Connection, selection?: readonly string[] | { olderThan: Duration }): Promise<number>;
 }
 
 const DEFAULT_OPTIONS = [...MESSAGE_OPTIONS, ...KEY_OPTIONS, ...UNIQUE_OPTIONS, 'keepResult'];
@@ -263,12 +263,14 @@ export class Definition implements Job {
     return deadLetters(connection, this.#scopeOfAll('deadLetters'), options);
   }
 
-  async retryDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number> {
-    return changeDeadLetters(connection, msgIds ? this.#scope() : this.#scopeOfAll('retryDeadLetters'), 'retry', msgIds);
+  async retryDeadLetters(connection: Connection, selection?: readonly string[] | { limit: number }): Promise<number> {
+    const scope = Array.isArray(selection) ? this.#scope() : this.#scopeOfAll('retryDeadLetters');
+    return retryDeadLetters(connection, scope, selection);
   }
 
-  async purgeDeadLetters(connection: Connection, msgIds?: readonly string[]): Promise<number> {
-    return changeDeadLetters(connection, msgIds ? this.#scope() : this.#scopeOfAll('purgeDeadLetters'), 'purge', msgIds);
+  async purgeDeadLetters(connection: Connection, selection?: readonly string[] | { olderThan: Duration }): Promise<number> {
+    const scope = Array.isArray(selection) ? this.#scope() : this.#scopeOfAll('purgeDeadLetters');
+    return purgeDeadLetters(connection, scope, selection);
   }
 
   #scope(): Scope {

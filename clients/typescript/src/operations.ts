@@ -109,6 +109,10 @@ const CHANGES = {
   purge: repeatSql('vtq.dlq_purge_all($1::text, $2::text::jsonb, 10000)'),
 };
 
+const RETRY_OLDEST = 'SELECT vtq.redrive_all($1::text, $3::text::integer, $2::text::jsonb) AS total';
+const DEAD_BEFORE = "jsonb_build_object('dead_before', statement_timestamp() - make_interval(secs => $3::text::float8))";
+const PURGE_OLD = repeatSql(`vtq.dlq_purge_all($1::text, $2::text::jsonb || ${DEAD_BEFORE}, 10000)`);
+
 export async function lookup(connection: Connection, scope: Scope, target: unknown): Promise<JobInfo | null> {
   const key = uniqueKeyOf('lookup', target);
   const [statement, values] = key === undefined ? [LOOKUP, valuesOf(scope, idCondition(target))] : [LOOKUP_BY_KEY, [scope.queue, key, scope.kind]];
@@ -156,9 +160,7 @@ export async function savedSteps(connection: Connection, queue: string, msgId: s
 
 export async function deadLetters(connection: Connection, scope: Scope, options: DeadLetterOptions): Promise<JobInfo[]> {
   const { limit = 100, before } = checkOptions('deadLetters', options, ['limit', 'before']);
-  if (!Number.isInteger(limit) || limit < 1 || limit > 10_000) {
-    throw new TypeError(`limit is ${inspect(limit)}: it must be an integer from 1 to 10000`);
-  }
+  checkLimit(limit);
   if (before !== undefined && typeof (Object(before) as JobInfo).deadLetteredAt !== 'string') {
     throw new TypeError(`before is ${inspect(before, { depth: 0 })}: it must be the last entry of the previous page`);
   }
@@ -166,12 +168,37 @@ export async function deadLetters(connection: Connection, scope: Scope, options:
   return (await query<Row>(connection, DEAD_LETTERS, [...valuesOf(scope), ...page])).map(infoOf);
 }
 
-export async function changeDeadLetters(connection: Connection, scope: Scope, change: keyof typeof CHANGES, msgIds: unknown): Promise<number> {
+export async function retryDeadLetters(connection: Connection, scope: Scope, selection: unknown): Promise<number> {
+  if (!isOptions(selection)) return changeDeadLetters(connection, scope, 'retry', selection);
+  const { limit } = checkOptions('retryDeadLetters', selection as { limit: number }, ['limit']);
+  checkLimit(limit);
+  const [row] = await query<{ total: number }>(connection, RETRY_OLDEST, [...valuesOf(scope), String(limit)]);
+  return row?.total ?? 0;
+}
+
+export async function purgeDeadLetters(connection: Connection, scope: Scope, selection: unknown): Promise<number> {
+  if (!isOptions(selection)) return changeDeadLetters(connection, scope, 'purge', selection);
+  const { olderThan } = checkOptions('purgeDeadLetters', selection as { olderThan: Duration }, ['olderThan']);
+  const [row] = await query<{ total: number }>(connection, PURGE_OLD, [...valuesOf(scope), String(seconds('olderThan', olderThan))]);
+  return row?.total ?? 0;
+}
+
+async function changeDeadLetters(connection: Connection, scope: Scope, change: keyof typeof CHANGES, msgIds: unknown): Promise<number> {
   if (msgIds !== undefined && !Array.isArray(msgIds)) throw new TypeError(`msgIds is ${inspect(msgIds, { depth: 0 })}: it must be an array of IDs`);
   if (msgIds?.length === 0) return 0;
   const condition = msgIds && `"msg_id":[${Array.from(msgIds, (id) => checkId('an element of msgIds', id)).join()}]`;
   const [row] = await query<{ total: number }>(connection, CHANGES[change], valuesOf(scope, condition));
   return row?.total ?? 0;
+}
+
+function isOptions(selection: unknown): boolean {
+  return typeof selection === 'object' && selection !== null && !(Symbol.iterator in selection);
+}
+
+function checkLimit(limit: number): void {
+  if (!Number.isInteger(limit) || limit < 1 || limit > 10_000) {
+    throw new TypeError(`limit is ${inspect(limit)}: it must be an integer from 1 to 10000`);
+  }
 }
 
 function keepOf(method: string, options: CancelOptions): boolean {

@@ -118,6 +118,22 @@ test('the ResultError of a dead job has the class, code and message of its error
   await assert.rejects(job.result(pool, msgId, { timeout: 0 }), expected);
 });
 
+test('dead letters are purged by age and retried up to a limit', async () => {
+  const { app, job, other } = await setUp('aged');
+  await other.enqueue(pool, -1);
+  await job.enqueueBatch(pool, [-2, -3, -4, -5, -6]);
+  await drain(app);
+  await rows("UPDATE vtq.aged_dlq SET dead_lettered_at = now() - (7 - msg_id) * interval '1 day'");
+
+  for (const selection of [{}, { olderThan: undefined }, { olderThan: -1 }, { limit: 1 }, new Set(['2'])]) {
+    await assert.rejects(job.purgeDeadLetters(pool, selection), TypeError);
+  }
+  for (const selection of [{}, { limit: 0 }, { limit: '2' }]) await assert.rejects(job.retryDeadLetters(pool, selection), /limit is/);
+  assert.deepEqual([await job.purgeDeadLetters(pool, { olderThan: '84h' }), await job.retryDeadLetters(pool, { limit: 2 })], [2, 2]);
+  assert.deepEqual((await job.deadLetters(pool)).map(({ payload }) => payload), [-6]);
+  assert.equal((await other.deadLetters(pool)).length, 1);
+});
+
 test('reschedule changes only a waiting job of its own kind', async () => {
   const { job, other } = await setUp('later');
   const { msgId: id } = await job.enqueue(pool, 1);

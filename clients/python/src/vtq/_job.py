@@ -288,24 +288,39 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         request = self._requests_for_all("dead_letters").page(limit, before)
         return _operate.parse_page(await _drivers.afetch(conn, _operate.DEAD_LETTERS, request), before)
 
-    def retry_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
+    def retry_dead_letters(
+        self, conn: Connection, /, msg_ids: Iterable[int] | None = None, *, limit: int | None = None
+    ) -> int:
         """Enqueues these dead letters again, or all of this kind. Returns the count.
 
-        A dead letter is skipped while another job has its unique key.
+        `limit` retries at most that many, oldest first. A dead letter is skipped while another job has its unique key.
         """
-        return int(_drivers.write(conn, _operate.RETRY, self._many("retry_dead_letters", msg_ids)))
+        request = self._requests_for("retry_dead_letters", msg_ids).retry(msg_ids, limit)
+        return int(_drivers.write(conn, _operate.RETRY, request))
 
-    async def aretry_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
+    async def aretry_dead_letters(
+        self, conn: Connection, /, msg_ids: Iterable[int] | None = None, *, limit: int | None = None
+    ) -> int:
         """Like `retry_dead_letters`, for an asynchronous connection."""
-        return int(await _drivers.awrite(conn, _operate.RETRY, self._many("retry_dead_letters", msg_ids)))
+        request = self._requests_for("retry_dead_letters", msg_ids).retry(msg_ids, limit)
+        return int(await _drivers.awrite(conn, _operate.RETRY, request))
 
-    def purge_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
-        """Deletes these dead letters, or all of this kind. Returns the count. `vtq undo` can restore them."""
-        return int(_drivers.write(conn, _operate.PURGE, self._many("purge_dead_letters", msg_ids)))
+    def purge_dead_letters(
+        self, conn: Connection, /, msg_ids: Iterable[int] | None = None, *, older_than: Duration | None = None
+    ) -> int:
+        """Deletes these dead letters, or all of this kind. Returns the count. `vtq undo` can restore them.
 
-    async def apurge_dead_letters(self, conn: Connection, /, msg_ids: Iterable[int] | None = None) -> int:
+        `older_than` keeps those that were dead-lettered more recently.
+        """
+        request = self._requests_for("purge_dead_letters", msg_ids).purge(msg_ids, older_than)
+        return int(_drivers.write(conn, _operate.PURGE, request))
+
+    async def apurge_dead_letters(
+        self, conn: Connection, /, msg_ids: Iterable[int] | None = None, *, older_than: Duration | None = None
+    ) -> int:
         """Like `purge_dead_letters`, for an asynchronous connection."""
-        return int(await _drivers.awrite(conn, _operate.PURGE, self._many("purge_dead_letters", msg_ids)))
+        request = self._requests_for("purge_dead_letters", msg_ids).purge(msg_ids, older_than)
+        return int(await _drivers.awrite(conn, _operate.PURGE, request))
 
     def schedule_add(self, conn: Connection, schedule: str | timedelta | Schedule, /) -> bool:
         """Adds a schedule for the job, or replaces the one with the same name. Returns whether it is new."""
@@ -350,8 +365,8 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
             )
         return requests
 
-    def _many(self, operation: str, msg_ids: Iterable[int] | None) -> str:
-        return (self._requests_for_all(operation) if msg_ids is None else self._requests()).many(msg_ids)
+    def _requests_for(self, operation: str, msg_ids: Iterable[int] | None) -> _operate.Requests:
+        return self._requests_for_all(operation) if msg_ids is None else self._requests()
 
     @property
     def _is_async(self) -> bool:

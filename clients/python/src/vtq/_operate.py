@@ -12,7 +12,7 @@ from ._filter import Filter
 from ._headers import KIND_HEADER
 
 _ARGUMENTS = """jsonb_to_record($1::text::jsonb)
-    AS a (queue text, filter jsonb, qty integer, before_at timestamptz, before_id bigint)"""
+    AS a (queue text, filter jsonb, qty integer, before_at timestamptz, before_id bigint, older_than float8)"""
 
 _STATES = '["ready", "in_flight", "delayed", "retrying", "waiting", "exhausted", "expired", "done", "superseded"]'
 
@@ -85,10 +85,12 @@ FROM {_ARGUMENTS},
 LATERAL (SELECT coalesce(a.before_at, (SELECT s.dead_lettered_at FROM vtq.dlq_show(a.queue, a.before_id) AS s))) AS b (at)
 """
 
-# One call handles at most 10,000 dead letters. All calls of a purge form one operation, which vtq.undo can reverse.
+# One call handles at most 10,000 dead letters, and is repeated unless there is a limit.
+# All calls of a purge form one operation, which vtq.undo can reverse.
 _REPEATED = f"""
 WITH RECURSIVE started AS MATERIALIZED (
-    SELECT a.queue, a.filter || jsonb_build_object('dead_before', t.at) AS filter,
+    SELECT a.queue, a.qty,
+        a.filter || jsonb_build_object('dead_before', t.at - make_interval(secs => coalesce(a.older_than, 0))) AS filter,
         (extract(epoch FROM t.at) * 1000000)::bigint AS act
     FROM {_ARGUMENTS}, clock_timestamp() AS t (at)
     WHERE a.filter -> 'msg_id' IS DISTINCT FROM '[]'
@@ -96,11 +98,11 @@ WITH RECURSIVE started AS MATERIALIZED (
 handled (letter_ct) AS (
     SELECT {{call}} FROM started AS s
     UNION ALL
-    SELECT {{call}} FROM handled AS h, started AS s WHERE h.letter_ct > 0
+    SELECT {{call}} FROM handled AS h, started AS s WHERE h.letter_ct > 0 AND s.qty IS NULL
 )
 SELECT coalesce(sum(letter_ct), 0)::text FROM handled
 """
-RETRY = _REPEATED.format(call="vtq.redrive_all(s.queue, 10000, s.filter)")
+RETRY = _REPEATED.format(call="vtq.redrive_all(s.queue, coalesce(s.qty, 10000), s.filter)")
 PURGE = _REPEATED.format(call="vtq.dlq_purge_all(s.queue, s.filter, 10000, s.act)")
 
 
@@ -196,19 +198,26 @@ class Requests:
         return json.dumps({"queue": self._queue, "msg_id": _id("msg_id", msg_id)})
 
     def page(self, limit: int, before: JobInfo | int | None) -> str:
-        _options.typed("limit", limit, int)
-        if not 1 <= limit <= 10_000:
-            raise ValueError(f"limit must be from 1 to 10000, not {limit}")
+        _check_limit(limit)
         if isinstance(before, JobInfo):
             return self._record({}, qty=limit, before_at=before._dead_at, before_id=before.msg_id)
         return self._record({}, qty=limit, before_id=None if before is None else _id("before", before))
 
-    def many(self, msg_ids: Iterable[int] | None) -> str:
+    def retry(self, msg_ids: Iterable[int] | None, limit: int | None) -> str:
+        if limit is not None:
+            _check_limit(limit)
+        return self._many(msg_ids, qty=limit)
+
+    def purge(self, msg_ids: Iterable[int] | None, older_than: _options.Duration | None) -> str:
+        age = None if older_than is None else _options.seconds("older_than", older_than)
+        return self._many(msg_ids, older_than=age)
+
+    def _many(self, msg_ids: Iterable[int] | None, **arguments: object) -> str:
         if msg_ids is None:
-            return self._record({})
+            return self._record({}, **arguments)
         if isinstance(msg_ids, str | bytes) or not isinstance(msg_ids, Iterable):
             raise TypeError(f"msg_ids must be a list of message IDs, not {msg_ids!r}")
-        return self._record({"msg_id": [_id("each of msg_ids", msg_id) for msg_id in msg_ids]})
+        return self._record({"msg_id": [_id("each of msg_ids", msg_id) for msg_id in msg_ids]}, **arguments)
 
     def _by_key(self, unique_key: str | None, **arguments: object) -> str:
         key = _options.typed("unique_key", unique_key, str)
@@ -226,6 +235,12 @@ def _check_target(method: str, msg_id: int | None, unique_key: str | None) -> No
 
 def cancel_statement(keep: bool) -> str:
     return _CANCEL.format(function="vtq.cancel_with_undo" if _check_keep(keep) else "vtq.cancel")
+
+
+def _check_limit(limit: int) -> None:
+    _options.typed("limit", limit, int)
+    if not 1 <= limit <= 10_000:
+        raise ValueError(f"limit must be from 1 to 10000, not {limit}")
 
 
 def _check_keep(keep: bool) -> bool:
