@@ -297,7 +297,7 @@ BEGIN
 END;
 $$;
 
--- vtq._free_sparingly: the per-queue free, for reads of a queue with a mark. They spend a hundredth of the time on it.
+-- vtq._free_sparingly: the per-queue free, for reads of a queue with a mark. They spend a fortieth of the time on it.
 --   returns  as that function; 0 during a pause
 --   writes   vtq._cursor
 CREATE OR REPLACE FUNCTION vtq._free_sparingly(queue text, qty integer)
@@ -320,7 +320,7 @@ BEGIN
     ended := clock_timestamp();
     -- More lanes may have stalled.
     IF next_place IS NOT NULL AND filled_ct = 0 THEN
-        PERFORM vtq._move_cursor(queue, 'stalled lanes', vtq._position_at(ended + least((ended - started) * 100, max_pause)));
+        PERFORM vtq._move_cursor(queue, 'stalled lanes', vtq._position_at(ended + least((ended - started) * 40, max_pause)));
     END IF;
     RETURN filled_ct;
 END;

@@ -19,7 +19,7 @@ AS $body$
 #variable_conflict use_variable
 DECLARE
     at timestamptz := clock_timestamp();
-    now_position bigint := vtq._position_at(at);
+    now_position bigint;
     -- Only such a transaction can miss a commit, so the others save the calls of vtq._sees_all.
     has_snapshot boolean := current_setting('transaction_isolation') IN ('repeatable read', 'serializable');
     by_time regclass := to_regclass('vtq."_QUEUE_arrivals"');
@@ -28,7 +28,7 @@ DECLARE
     setting record;
     candidates text[];
     candidate text;
-    tried text[] := '{}';
+    tried text[];
     lanes text[];
     -- The result of lane_starts.sql, and its elements for one lane.
     series uuid;
@@ -52,8 +52,8 @@ DECLARE
     lowest integer;
     -- The messages to admit, with their positions, and the ones that become heads immediately.
     ids bigint[] := '{}';
-    positions bigint[] := '{}';
-    new_heads bigint[] := '{}';
+    positions bigint[];
+    new_heads bigint[];
     admitted record;
     unfilled text[];
     old_heads bigint[];
@@ -125,6 +125,7 @@ BEGIN
             ORDER BY vtq._lane_position(m) DESC, m.msg_id DESC LIMIT 1;
             first := last;
             IF last.msg_id IS NOT NULL THEN
+                now_position := vtq._position_at(at);
                 -- A concurrent transaction that ends a head cannot see this admission, and would promote nothing or the wrong
                 -- message. To make it wait, lock the rows that it needs: all heads of an exclusive key, or the last message of a
                 -- group. The group's first message is locked too if an arrival goes between the two, or if it is next.

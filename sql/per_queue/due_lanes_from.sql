@@ -36,7 +36,7 @@ DECLARE
     next_lane text;
     next_id bigint;
     is_due boolean;
-    has_wrapped boolean := false;
+    has_wrapped boolean;
 BEGIN
     oldest := ARRAY(
         SELECT m.lane FROM vtq."QUEUE" AS m
@@ -92,6 +92,7 @@ BEGIN
     WHERE vtq._arrives_from(m, floor_at, floor_id) AND m.lane >= first_lane
     ORDER BY m.lane, m.arrives_at
     LIMIT 1;
+    has_wrapped := false;
     FOR step IN 1..max_steps LOOP
         EXIT WHEN next_lane IS NOT NULL AND (cardinality(lanes) = max_lanes OR step = max_steps);
         EXIT WHEN has_wrapped AND (next_lane < first_lane) IS NOT TRUE;

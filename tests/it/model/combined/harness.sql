@@ -67,7 +67,7 @@ BEGIN
         ('audit_end - least(1000,', 'audit_end - least(0,'),
         -- A mutation makes the functions outdated.
         ('WHEN vtq._has_current_functions(queue) THEN gen_random', 'WHEN true THEN gen_random'),
-        ('(ended - started) * 100', '(ended - started) * 0'),
+        ('(ended - started) * 40', '(ended - started) * 0'),
         ('next_place IS NULL AND model.random() >= 0.1', 'false'),
         ($t$arrives_at, '-infinity'), vtq._mark_limit(mark, is_fresh)$t$, $t$arrives_at, '-infinity'), model.lead() + vtq._mark_limit(mark, is_fresh)$t$),
         ('mark.first_arrives_at < ', 'mark.first_arrives_at - model.lead() < '),

@@ -64,7 +64,7 @@ async fn calls_for_keyed_messages_skip_the_dead_rows() {
     s.run("SELECT pgmq.create('q')").await;
     let _holder = add_floors(&s).await;
     // Only the first search for stalled lanes is due during the test.
-    s.rewrite("_free_sparingly", "least((ended - started) * 100, max_pause)", "interval '1 h'").await;
+    s.rewrite("_free_sparingly", "least((ended - started) * 40, max_pause)", "interval '1 h'").await;
     s.rewrite("_free_sparingly", "'10 s'", "'2 h'").await;
     s.read(1).await;
     let calls = [
