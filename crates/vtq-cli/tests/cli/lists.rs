@@ -34,10 +34,10 @@ async fn priorities_can_be_a_range() {
         assert_eq!((&levels[0], levels.as_array().unwrap().len()), (&json!(first), 201));
     }
     for command in [&["queue", "list"][..], &["queue", "show", "a"]] {
-        assert!(cli.run(command).stdout.contains("100..-100"), "{command:?}");
+        assert!(cli.run(command).stdout().contains("100..-100"), "{command:?}");
     }
     let mixed = cli.run(&["queue", "set", "a", "--priorities", "200,100..0"]);
-    assert!(mixed.stderr.contains("give either a list or one range"), "{}", mixed.stderr);
+    assert!(mixed.stderr().contains("give either a list or one range"), "{}", mixed.stderr());
 }
 
 /// The error comes from the last flag, so the lists before it were accepted.

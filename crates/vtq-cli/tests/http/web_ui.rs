@@ -229,3 +229,18 @@ async fn user_header_counts_only_from_the_proxy() {
         assert_eq!(status(Some([192, 0, 2, 1]), "queues.test", users).await, 401, "{users:?}");
     }
 }
+
+#[tokio::test]
+async fn range_of_priorities_is_shown_as_a_range_and_adds_no_series() {
+    let site = Site::new().await;
+    site.sql(
+        r#"SELECT vtq.create_queue('ranked', '{"priorities": "100..-100"}'), vtq.create_queue('plain')"#,
+    )
+    .await;
+
+    site.page_with("/q/ranked", "<dd>100..-100</dd>").await;
+    let metrics = site.page_with("/metrics", r#"queue="ranked""#).await;
+
+    let series_ct = |queue: &str| metrics.matches(&format!(r#"queue="{queue}""#)).count();
+    assert_eq!(series_ct("ranked"), series_ct("plain"));
+}
