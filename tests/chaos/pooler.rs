@@ -290,11 +290,10 @@ const OUTDATE: &str = "SELECT vtq.send_batch('q', array_fill(to_jsonb(repeat('x'
     UPDATE vtq._migration SET checksum = 'older' WHERE version = 0";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn migration_behind_a_pooler_pipelines_no_transactions() {
+async fn migration_without_limits_behind_a_pooler_pipelines_no_transactions() {
     let stage = Stage::new("pooled migration", QueueOptions::new()).await;
     let client = connect(&stage.cluster.url()).await;
     client.batch_execute(OUTDATE).await.unwrap();
-    client.batch_execute("ALTER ROLE postgres SET statement_timeout = '2min'").await.unwrap();
     let pooler = Pooler::start(&stage.cluster, "transaction", 3).await;
     let proxy = PipelineCounter::start(pooler.port()).await;
     let vtq = Vtq::connect(&proxy.url()).await.unwrap();
@@ -321,18 +320,17 @@ async fn index_build_behind_a_pooler_outlasts_the_limits_of_the_role() {
         .unwrap();
     let pooler = Pooler::start(&stage.cluster, "transaction", 3).await;
     sender.batch_execute("BEGIN; SELECT vtq.send('q', '1')").await.unwrap();
-    reader.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.unwrap();
+    // This transaction stays open. It would block the removal of an invalid index, but does not block a build.
+    reader.batch_execute("BEGIN; SELECT count(*) FROM vtq.q").await.unwrap();
     let vtq = Vtq::connect(&pooler.url()).await.unwrap();
 
     let migration = tokio::spawn(async move { vtq.migrate().await });
 
-    let has_failed = async || stage.cluster.log_tail(200).contains("STATEMENT:  CREATE INDEX CONC");
-    wait_until(RECOVERY, "the limit to stop a build", has_failed).await;
-    sender.batch_execute("COMMIT").await.unwrap();
     let building = "SELECT FROM pg_stat_activity WHERE query ~ '^CREATE INDEX CONC' AND state = 'active' AND query_start < now() - interval '2 s'";
     wait_until(RECOVERY, "a long build", async || !client.query(building, &[]).await.unwrap().is_empty())
         .await;
-    reader.batch_execute("COMMIT").await.unwrap();
+    sender.batch_execute("COMMIT").await.unwrap();
+    wait_until(RECOVERY, "the migration", async || migration.is_finished()).await;
     migration.await.unwrap().unwrap();
     let mut sessions = Vec::new();
     for _ in 0..3 {

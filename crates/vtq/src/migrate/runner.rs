@@ -37,8 +37,6 @@ pub(super) struct Runner<'a> {
     owner: Option<Owner>,
     waits: Waits<'a>,
     report: MigrateReport,
-    /// Whether a limit of the role has stopped an index build, so that later ones must lift it.
-    lifts_limits: bool,
 }
 
 impl<'a> Runner<'a> {
@@ -48,7 +46,7 @@ impl<'a> Runner<'a> {
         let (waits, report) = (Waits::new(vtq, options), MigrateReport::new(newest_known()));
         let client = vtq.session().await?;
         let owner = Owner::load(&client, options.is_pgmq_wanted).await?;
-        Ok(Self { vtq, client, options, owner, waits, report, lifts_limits: false })
+        Ok(Self { vtq, client, options, owner, waits, report })
     }
 
     pub(super) fn client(&self) -> &CachingClient {
@@ -232,33 +230,14 @@ impl<'a> Runner<'a> {
     async fn build(&mut self, step: &Step, statement: &str, pid: i32) -> Result<()> {
         let what = step.describe();
         (self.options.on_progress)(&format!("starting to {what} without blocking writes"));
-        let failed = |error| Error::db(&what, &error);
-        let limit = limits::shortest(&self.client).await.map_err(failed)?.filter(|_| !self.lifts_limits);
-        let began = Instant::now();
-        let building = async {
-            match self.lifts_limits {
-                true => limits::run_without(&self.client, statement).await,
-                false => self.client.batch_execute(statement).await,
-            }
-        };
-        let built = tokio::select! {
-            built = building => built.map_err(failed),
-            error = self.waits.supervise(pid, &what) => return Err(error),
-        };
-        match built {
-            // The queue was dropped, which the next attempt finds.
-            Err(error) if error.is_missing_relation() => Ok(()),
-            Err(_) if limit.is_some_and(|limit| began.elapsed() >= limit) => {
-                (self.options.on_progress)(
-                    "a limit of the role has stopped the build; repeating it without limits. \
-                    If the pooler is not PgBouncer, migrate on a direct connection instead",
-                );
-                self.lifts_limits = true;
-                // `transaction_timeout` ends the session.
-                self.client = self.vtq.session().await?;
-                Ok(())
-            }
-            built => built,
+        let building = limits::run_unlimited(&self.client, statement);
+        tokio::select! {
+            built = building => match built.map_err(|error| Error::db(&what, &error)) {
+                // The queue was dropped, which the next attempt finds.
+                Err(error) if error.is_missing_relation() => Ok(()),
+                built => built,
+            },
+            error = self.waits.supervise(pid, &what) => Err(error),
         }
     }
 }
