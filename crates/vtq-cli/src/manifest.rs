@@ -212,8 +212,7 @@ impl Manifest {
         let before = taken_over::queues(vtq).await?;
         self.apply_schedules(vtq).await?;
         let after = taken_over::queues(vtq).await?;
-        let handled = self.handled_queues()?;
-        Ok(taken_over::report(&before, &after, |queue| handled.iter().any(|entry| entry.name == queue)))
+        Ok(taken_over::report(&before, &after, |queue| self.named_queues().any(|entry| entry.name == queue)))
     }
 
     /// Fails if no send could use the options of a job. Call it after [`apply_queues`](Self::apply_queues).

@@ -1,4 +1,4 @@
-//! Reports the schedules that a manifest takes from queues that its application does not process.
+//! Reports the schedules that a manifest takes from queues that it does not declare.
 //!
 //! Schedule names are shared by the whole database, so such a schedule may belong to another application.
 

@@ -78,6 +78,21 @@ async fn schedule_that_is_taken_from_another_application_is_reported() {
 }
 
 #[tokio::test]
+async fn application_without_handlers_moves_its_schedule_without_a_warning() {
+    let cli = Cli::with_queues(&[]).await;
+    let manifest = |queue: &str| {
+        let schedule = json!({"name": "tick", "cron": "@daily", "queue": queue, "kind": "k", "payload": "1"});
+        let queues = ["a", "b"].map(|name| json!({"name": name, "kinds": []}));
+        json!({"protocol": 2, "queues": queues, "schedules": [schedule]})
+    };
+    migrate(&cli, &manifest("a"), 0);
+
+    let report = migrate(&cli, &manifest("b"), 0);
+
+    assert_eq!(report, "vtq: changed the schedule tick: queue from \"a\" to \"b\"");
+}
+
+#[tokio::test]
 async fn job_options_that_no_send_can_use_fail_the_migration() {
     let cli = Cli::with_queues(&[]).await;
     let manifest = |options: Value| {
