@@ -54,12 +54,14 @@ def test_the_system_check_reports_unusable_settings(project, settings, code, mes
     assert finish(project('call_command("check")', settings), code).count(message) == 1
 
 
-def test_a_worker_without_the_schema_names_the_command_of_django(project, empty_url, python, tmp_path):
-    finish(project("", tasks="@task\ndef greet(): ..."))
+@pytest.mark.parametrize(("alias", "flags"), [("default", ""), ("jobs", " --database jobs")])
+def test_a_worker_without_the_schema_names_the_command_of_django(project, empty_url, python, tmp_path, alias, flags):
+    settings = f'DATABASES["{alias}"] = dict(DATABASES["default"])\nVTQ["OPTIONS"]["database"] = "{alias}"'
+    finish(project("", settings, tasks="@task\ndef greet(): ..."))
 
     output = finish(python(empty_url, "-m", "django", "vtq_worker", cwd=tmp_path), 2)
 
-    assert "run `python manage.py migrate`" in output
+    assert f"run `python manage.py migrate{flags}`" in output
 
 
 def test_unusable_settings_stop_no_other_command(project):

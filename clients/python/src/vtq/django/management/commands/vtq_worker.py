@@ -1,13 +1,14 @@
 """The command `manage.py vtq_worker`."""
 
 import re
+import shlex
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
-from django.db import connections
+from django.db import DEFAULT_DB_ALIAS, connections
 
 from vtq import EngineError, WorkerOptions, _command
 from vtq._errors import AppError
@@ -20,6 +21,11 @@ def _parse_with_flags(parser: ArgumentParser, args: Sequence[str] | None = None)
     parsed, others = parser.parse_known_args(args)
     parsed.flags = [argument for argument in others if argument != "--"]
     return parsed
+
+
+def _migrate_command(database: str) -> str:
+    flags = [] if database == DEFAULT_DB_ALIAS else ["--database", database]
+    return shlex.join(["python", "manage.py", "migrate", *flags])
 
 
 class Command(BaseCommand):
@@ -51,7 +57,7 @@ class Command(BaseCommand):
                 raise AppError("no task was found: define tasks in the module `tasks` of an app in INSTALLED_APPS")
             if getattr(self, "_called_from_command_line", False):
                 connections.close_all()
-                _command.start(app, worker, "python manage.py migrate")
+                _command.start(app, worker, _migrate_command(backend.database))
             else:
                 # `call_command` must return to its caller, whose process cannot be started again.
                 app.run(**worker)
