@@ -10,4 +10,8 @@ for (const name of ['SIGTERM', 'SIGINT']) process.removeAllListeners(name).on(na
 void app
   .run({ signal: stop.signal, drainTimeout: '6s', grace: '1s' })
   .catch(() => process.on('exit', () => (process.exitCode = 1)))
-  .finally(() => listeners.forEach((listener) => listener('SIGTERM')));
+  .finally(() => {
+    // An open stream would keep the server from closing.
+    setTimeout(() => process.exit(1), 10_000);
+    listeners.forEach((listener) => listener('SIGTERM'));
+  });

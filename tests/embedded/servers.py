@@ -16,7 +16,7 @@ import psycopg
 import stage
 from recipes import Recipe
 
-OPEN, LONG_JOB, SHORT_JOB, REQUEST = range(4)
+OPEN, LONG_JOB, SHORT_JOB, REQUEST, REGISTRATION = range(5)
 # Docker's default.
 KILL_SECONDS = 10
 

@@ -2,22 +2,30 @@
 
 import os
 import signal
+import sys
 import time
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
+import httpx
 import pytest
 import stage
 from recipes import RECIPES
-from servers import LONG_JOB, REQUEST, SHORT_JOB, Server, Site, until
+from servers import LONG_JOB, REGISTRATION, REQUEST, SHORT_JOB, Server, Site, until
 
 # Enough for a server to exit, if it does not wait for its remaining work.
 LINGER_SECONDS = 1
-FAILURE = """
-CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no worker may register'; END; $$;
+FAILURE = f"""
+CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock_shared({REGISTRATION});
+    RAISE 'no worker may register';
+END;
+$$;
 CREATE TRIGGER reject BEFORE INSERT ON vtq._worker FOR EACH ROW EXECUTE FUNCTION reject();
 """
 
@@ -105,6 +113,52 @@ def test_a_killed_engine_is_logged_and_ends_the_server_after_its_requests(site: 
     response.result()
     assert server.exit_code() != 0
     assert "the worker has stopped" in server.log.read_text()
+
+
+def test_a_failed_worker_ends_the_server_although_a_request_stays_open(site: Site) -> None:
+    # The first server creates the tables, which the gates need.
+    first = site.start()
+    first.stop()
+    first.exit_code()
+    site.db.execute(FAILURE)
+    site.db.execute("SELECT pg_advisory_lock(%s)", [REGISTRATION])
+    server = site.launch()
+    site.wait_at(REGISTRATION)
+    until(server.is_listening)
+    response = begin_request(site, server)
+
+    site.open(REGISTRATION)
+
+    assert isinstance(response.exception(), (httpx.RemoteProtocolError, httpx.ReadError)), "the server cut it"
+    assert server.exit_code() != 0
+    assert "no worker may register" in server.log.read_text()
+
+
+@pytest.mark.parametrize("site", ["fastapi", "axum"], indirect=True)
+def test_a_stop_closes_the_port_while_a_job_is_running(site: Site) -> None:
+    server = site.start()
+    site.begin_job(server, SHORT_JOB)
+
+    server.stop()
+    until(lambda: not server.is_listening())
+    time.sleep(LINGER_SECONDS)
+    site.open(SHORT_JOB)
+
+    assert server.exit_code() != -signal.SIGKILL
+    assert (site.effect_count(), site.unfinished()) == (1, [])
+
+
+@pytest.mark.parametrize("site", ["fastapi"], indirect=True)
+@pytest.mark.parametrize("host", ["test_client", "main_thread"])
+def test_a_failed_worker_is_only_logged_without_a_server(site: Site, host: str) -> None:
+    site.db.execute(FAILURE)
+    script = Path(__file__).with_name("without_server.py")
+    site.recipe = replace(site.recipe, command=[sys.executable, "-c", script.read_text(), host])
+
+    process = site.launch()
+
+    assert process.exit_code() == 0
+    assert "no worker may register" in process.log.read_text()
 
 
 def test_a_new_server_runs_jobs_beside_a_long_job_of_the_old_one(site: Site) -> None:
