@@ -141,7 +141,7 @@ BEGIN
                 SELECT count(*) AS due_ct, count(*) FILTER (WHERE d.vt > $2) AS leased_ct, min(d.vt) FILTER (WHERE d.vt > $2) AS expires_at,
                     (
                         SELECT m.ready_at FROM vtq.%1$I AS m
-                        WHERE m.priority = $1 AND m.ready_at > $2 AND ($5 = '-infinity' OR m.ready_at < 'infinity') ORDER BY m.ready_at LIMIT 1
+                        WHERE m.priority = $1 AND m.ready_at > $2 AND ($5 = '-infinity' OR vtq._has_turn(m)) ORDER BY m.ready_at LIMIT 1
                     ) AS next_at,
                     (SELECT m.arrives_at FROM vtq.%1$I AS m WHERE m.arrives_at >= $5 ORDER BY m.arrives_at LIMIT 1) AS arrives_at
                 FROM (

@@ -67,7 +67,7 @@ DECLARE
     lowest integer := least(ascending[1], priority);
     highest integer := greatest(descending[1], priority);
     wider jsonb;
-    hint text := 'Use one of these levels, or change the option priorities with vtq.set_queue.';
+    declared text := CASE jsonb_typeof(shown) WHEN 'string' THEN shown #>> '{}' ELSE levels::text END;
 BEGIN
     IF lowest >= -100 AND highest <= 100 THEN
         lowest := -100;
@@ -81,11 +81,12 @@ BEGIN
             ELSE levels::integer[] || priority
         END);
     END IF;
-    IF vtq._listed_priorities(wider) IS NOT NULL THEN
-        hint := format('Declare it, with the most urgent level first: SELECT vtq.set_queue(%L, %L);', queue, jsonb_build_object('priorities', wider));
+    IF vtq._listed_priorities(wider) IS NULL THEN
+        RAISE EXCEPTION 'priority % is not a level of queue "%", which has %', priority, queue, declared USING ERRCODE = '22023',
+            HINT = 'Use one of these levels, or change the option priorities.';
     END IF;
-    RAISE EXCEPTION 'priority % is not a level of queue "%", which has %', priority, queue,
-        CASE jsonb_typeof(shown) WHEN 'string' THEN shown #>> '{}' ELSE levels::text END USING ERRCODE = '22023', HINT = hint;
+    RAISE EXCEPTION 'priority % is not a level of queue "%", which has %', priority, queue, declared USING ERRCODE = '22023',
+        HINT = format('Declare it, with the most urgent level first: SELECT vtq.set_queue(%L, %L);', queue, jsonb_build_object('priorities', wider));
 END;
 $$;
 

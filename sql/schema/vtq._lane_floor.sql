@@ -11,10 +11,13 @@ CREATE UNLOGGED TABLE vtq._lane_floor (
 )
 WITH (vacuum_truncate = false, toast.vacuum_truncate = false);
 
-CREATE SEQUENCE vtq._floors_until OWNED BY vtq._lane_floor.version;
-
-COMMENT ON SEQUENCE vtq._floors_until IS 'A hint for reads: until when some queue may have floors, in seconds since 1970.';
 COMMENT ON TABLE vtq._lane_floor IS 'Where searches of a lane begin while an old snapshot keeps dead rows. Deleting all rows is safe.';
 COMMENT ON COLUMN vtq._lane_floor.lane_digest IS 'Identifies the lane and the series of its floor. Other queues'' workers may not see its key.';
 COMMENT ON COLUMN vtq._lane_floor.version IS 'Only the highest version of a floor applies.';
 COMMENT ON COLUMN vtq._lane_floor.after_place IS 'Every admitted message of the lane sorts after this position and after_id.';
+
+-- vtq._floors_until: lets reads skip the search for floors. A sequence is much cheaper to read than a table.
+CREATE SEQUENCE vtq._floors_until
+    OWNED BY vtq._lane_floor.version;
+
+COMMENT ON SEQUENCE vtq._floors_until IS 'A hint for reads: until when some queue may have floors, in seconds since 1970.';

@@ -115,7 +115,8 @@ fn every_object_is_introduced_and_has_a_comment_unless_it_is_a_private_function(
         for Object { name, header, .. } in file.objects() {
             count += 1;
             assert!(header.starts_with(&format!("-- {name}: ")), "{}: {name} begins {header:?}", file.name);
-            let kinds = ["FUNCTION", "TABLE", "VIEW"].map(|kind| format!("\nCOMMENT ON {kind} {name}"));
+            let kinds =
+                ["FUNCTION", "TABLE", "VIEW", "SEQUENCE"].map(|kind| format!("\nCOMMENT ON {kind} {name}"));
             let is_private_function = file.is_per_queue()
                 || name.contains("._") && file.text.contains(&format!("FUNCTION {name}("));
             let has_comment = kinds.iter().any(|comment| file.text.contains(comment));
