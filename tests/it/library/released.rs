@@ -6,7 +6,7 @@ use vtq_tests::TestDb;
 
 use super::dumps::{
     Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11,
-    FORMAT_12, FORMATS, RELEASE_0_2_0, restore,
+    FORMAT_12, FORMAT_13, FORMATS, RELEASE_0_2_0, restore,
 };
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
@@ -127,6 +127,17 @@ async fn data_of_format_5_is_usable() {
         ["0"],
         "the orphan is cancelled"
     );
+}
+
+#[tokio::test]
+async fn data_of_format_13_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_13).await;
+    let next =
+        "SELECT message::text FROM vtq.read('ranked') AS r, vtq.ack_one('ranked', r.msg_id, r.read_ct)";
+
+    for expected in ["1", "2", "3"] {
+        assert_eq!(values(&client, next).await, [expected]);
+    }
 }
 
 #[tokio::test]
