@@ -66,6 +66,7 @@ async fn calls_for_keyed_messages_skip_the_dead_rows() {
     // Only the first search for stalled lanes is due during the test.
     s.rewrite("_free_sparingly", "least((ended - started) * 40, max_pause)", "interval '1 h'").await;
     s.rewrite("_free_sparingly", "'10 s'", "'2 h'").await;
+    s.run("DELETE FROM vtq._cursor").await;
     s.read(1).await;
     let calls = [
         ACK_NEXT,
