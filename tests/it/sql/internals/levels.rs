@@ -12,7 +12,8 @@ async fn unused_levels_at_most_double_the_buffers_of_a_read_and_an_idle_check() 
         )
     };
     let statements = [
-        "SELECT * FROM vtq.read('q', qty => 10)",
+        // Without a holder, a full read would sometimes also tidy the queue.
+        "SELECT * FROM vtq.read('q', qty => 10, holder => 1)",
         r#"SELECT * FROM vtq."_q.claim_quickly"('30 s', 10, '{}', '{}', 1, NULL, NULL, NULL, NULL, NULL)"#,
         "SELECT * FROM vtq._check_queues('{q}', NULL, '{}')",
         "SELECT * FROM vtq.sweep('q')",
