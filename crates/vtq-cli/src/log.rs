@@ -1,14 +1,19 @@
 //! Sets up logging to standard error. Message bodies are never logged.
 
+mod json;
+
 use std::io::{self, IsTerminal};
 
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::Layer;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::{Targets, filter_fn};
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::layer::SubscriberExt;
 
-use crate::args::Global;
+use self::json::JsonFormat;
+use crate::args::start::Format;
+use crate::args::{Args, Command};
 use crate::environment::variable;
 use crate::output::{clean, is_coloured, print_error};
 
@@ -16,7 +21,7 @@ use crate::output::{clean, is_coloured, print_error};
 ///
 /// Records of the `log` crate are dropped, and other crates' `tracing` events are limited to INFO and above. Their
 /// debug output includes statements, parameters and headers, which may hold secrets.
-pub(crate) fn start(global: &Global) {
+pub(crate) fn start(Args { global, command }: &Args) {
     let default = match (global.quiet, global.verbose) {
         (true, 0) => "error",
         // The web UI's audit log is on by default.
@@ -50,6 +55,12 @@ pub(crate) fn start(global: &Global) {
         .fmt_fields(fields.delimited(" "))
         .with_writer(io::stderr)
         .with_ansi(is_coloured(global.color, io::stderr().is_terminal()));
+    let printer = match command {
+        Command::Start(start) if matches!(start.log_format(global), Format::Json) => {
+            printer.event_format(JsonFormat).boxed()
+        }
+        _ => printer.boxed(),
+    };
     let subscriber = tracing_subscriber::registry().with(discreet).with(filter).with(printer);
     // Only fails if there is a subscriber already, which then logs.
     let _ = tracing::subscriber::set_global_default(subscriber);

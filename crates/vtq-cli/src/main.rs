@@ -56,7 +56,7 @@ fn start() -> Exit {
     if matches!(args.command, Command::Dev(_) | Command::Demo(_)) {
         huge_pages::restore();
     }
-    log::start(&args.global);
+    log::start(&args);
     let runtime = match runtime(&args.command) {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -118,6 +118,8 @@ catalog! {
         RELOADING: "reloading", Info, [], "a source file has changed, so the worker restarts";
         RELOAD_WAITING: "reload_waiting", Warn, [], "worker has failed, and waits for a source file to change";
         LINES_LOST: "lines_lost", Warn, [lines], "log lines were dropped, because standard error is read too slowly";
+        OTHER: "other", Warn, [], "any other line of `--log json`, such as a warning about TLS or an audit entry",
+            "Its level and its fields vary";
     }
     "Attempts" {
         RUN_STARTED: "run_started", Debug, [queue, msg_id, read_ct, attempt, id],

@@ -16,6 +16,7 @@ use vtq::worker::WakeUp;
 use self::command::command;
 pub(crate) use self::final_statuses::FinalStatuses;
 pub(crate) use self::queues::{CapsuleArg, Queues};
+use super::Global;
 use super::duration::duration;
 use super::secret::Secret;
 
@@ -253,6 +254,10 @@ pub(crate) struct StartArgs {
 }
 
 impl StartArgs {
+    pub(crate) fn log_format(&self, global: &Global) -> Format {
+        self.log.unwrap_or(if global.json { Format::Json } else { Format::Text })
+    }
+
     /// Returns how an idle worker detects new messages.
     pub(crate) fn wake_up(&self, shards: usize) -> anyhow::Result<WakeUp> {
         Ok(match &self.listen_url {

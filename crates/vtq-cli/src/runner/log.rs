@@ -112,20 +112,25 @@ impl Line {
     }
 
     fn render(&self, format: Format) -> String {
-        let time = Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true);
         let level = self.level.as_str();
         match format {
-            Format::Text => format!("{time} {level:<5} {}\n", clean(&self.text())),
-            Format::Json => {
-                let mut whole =
-                    json!({"time": time, "level": level, "event": self.event.name, "text": self.text()});
-                for (name, value) in &self.fields {
-                    whole[name] = value.clone();
-                }
-                format!("{}\n", clean_lines(&whole.to_string()))
-            }
+            Format::Text => format!("{} {level:<5} {}\n", timestamp(), clean(&self.text())),
+            Format::Json => json_line(level, self.event.name, &self.text(), &self.fields),
         }
     }
+}
+
+/// Returns a line of the JSON format.
+pub(crate) fn json_line(level: &str, event: &str, text: &str, fields: &Map<String, Value>) -> String {
+    let mut whole = json!({"time": timestamp(), "level": level, "event": event, "text": text});
+    for (name, value) in fields {
+        whole[name] = value.clone();
+    }
+    format!("{}\n", clean_lines(&whole.to_string()))
+}
+
+fn timestamp() -> String {
+    Utc::now().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 /// A handle to the log, cheap to clone. Logging never blocks, because it runs on the thread that renews leases.

@@ -206,6 +206,42 @@ async fn dead_letters_are_logged_as_errors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn failed_search_for_queues_is_logged_as_json() {
+    let world = World::new().await;
+    let worker = Worker::start(&mut world.command(&["--queues", "q*", "--exec", "true", "--log", "json"]));
+    worker.says("started").await;
+
+    let damage = "ALTER FUNCTION vtq._queues_for_worker RENAME TO gone; SELECT vtq.create_queue('q2')";
+    world.client.batch_execute(damage).await.unwrap();
+
+    let line = json_line_with(worker, "cannot list the queues").await;
+    assert_eq!((&line["event"], &line["level"]), (&"search_failed".into(), &"warn".into()));
+    assert!(line["error"].as_str().unwrap().contains("_queues_for_worker"), "{line}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warning_without_an_event_is_logged_as_json() {
+    let world = World::new().await;
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("postgres://ann@{}/shop", silent.local_addr().unwrap());
+    let mut command = world.command(&["--queues", "q", "--exec", "true", "--log", "json"]);
+
+    let worker = Worker::start(command.env("DATABASE_URL", url).env("PGPASSFILE", "/"));
+
+    let line = json_line_with(worker, "password file is not a plain file").await;
+    assert_eq!((&line["event"], &line["file"]), (&"other".into(), &"/".into()));
+}
+
+/// Stops the worker once it has logged this text, and returns that line. All lines must be JSON.
+async fn json_line_with(worker: Worker, text: &str) -> Value {
+    worker.says(text).await;
+    worker.signal(Signal::SIGTERM);
+    let log = worker.ended().await.stderr;
+    let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    lines.into_iter().find(|line| line["text"].as_str().unwrap().contains(text)).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn permanent_error_of_a_statement_that_supports_reads_is_logged_once() {
     let world = World::new().await;
     let damage = "DROP FUNCTION vtq._probe_locks, vtq._describe_deliveries;

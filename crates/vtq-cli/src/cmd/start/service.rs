@@ -15,7 +15,7 @@ use super::http::Http;
 use super::otlp::Traces;
 use super::{events, login};
 use crate::args::Global;
-use crate::args::start::{Format, StartArgs};
+use crate::args::start::StartArgs;
 use crate::exit::Exit;
 use crate::manifest::Manifest;
 use crate::runner::child::Groups;
@@ -158,13 +158,12 @@ pub(super) fn exit(stopped: Option<&Stopped>) -> Exit {
 }
 
 fn start_log(global: &Global, args: &StartArgs) -> anyhow::Result<Log> {
-    let format = args.log.unwrap_or(if global.json { Format::Json } else { Format::Text });
     let min_level = match (global.quiet, global.verbose) {
         (true, _) => Level::Warn,
         (false, 0) => Level::Info,
         (false, _) => Level::Debug,
     };
-    Log::start(format, min_level).context("cannot start the logging thread")
+    Log::start(args.log_format(global), min_level).context("cannot start the logging thread")
 }
 
 async fn answer(page: Option<Http<'_>>, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
