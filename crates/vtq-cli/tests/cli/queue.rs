@@ -32,6 +32,22 @@ async fn migrate_is_idempotent() {
 }
 
 #[tokio::test]
+async fn resumed_migration_does_not_claim_that_the_schema_was_up_to_date() {
+    for queues in [&[][..], &["orders"]] {
+        let cli = Cli::with_queues(queues).await;
+        // An upgrade keeps this row until every queue has its new functions.
+        let unfinished = "INSERT INTO vtq._migration (version, name, checksum, vtq_version)
+            VALUES (-2, 'per-queue functions', '', '0.7.0')";
+        cli.sql(unfinished).await;
+
+        let resumed = cli.run(&["migrate"]).done();
+
+        assert!(resumed.ends_with("functions installed"), "{resumed}");
+        assert!(cli.run(&["migrate"]).done().ends_with("was up to date"));
+    }
+}
+
+#[tokio::test]
 async fn the_printed_sql_installs_vtq() {
     let cli = Cli::empty().await;
     let sql = cli.run(&["migrate", "--sql"]).done();

@@ -146,11 +146,7 @@ impl Step {
                 report.applied.push((migration.version, migration.name));
             }
             Self::Install => return install(tx, is_pgmq_wanted, report).await,
-            Self::RebuildQueue(queue) => {
-                repair(tx, install::REBUILD_QUEUE, &[queue], report).await?;
-                // This migration may continue an interrupted one.
-                report.installed_functions |= !report.installed_pgmq;
-            }
+            Self::RebuildQueue(queue) => repair(tx, install::REBUILD_QUEUE, &[queue], report).await?,
             Self::CleanUp => {
                 if !report.is_newer {
                     functions::drop_unused(tx).await?;
@@ -301,6 +297,8 @@ async fn install(tx: &Transaction<'_>, is_pgmq_wanted: bool, report: &mut Migrat
         }
         and_commit(tx, run(tx, install::PREPARE_QUEUES)).await?;
     }
+    // A migration that has installed nothing itself completes an interrupted one.
+    report.installed_functions |= !is_installed;
     step_per_queue(tx, install::QUEUES, Step::RebuildQueue).await
 }
 
