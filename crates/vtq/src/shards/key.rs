@@ -4,6 +4,9 @@ use sha2::{Digest, Sha256};
 
 use crate::message::MessageId;
 
+/// The bits of an ID above these are the number of the shard that issued it.
+const SHARD_SHIFT: u32 = 45;
+
 /// Returns the part of a key that is hashed: the text in leading braces, or else the whole key.
 pub(crate) fn tag(key: &str) -> &str {
     let braced = key.strip_prefix('{').and_then(|rest| rest.split_once('}'));
@@ -25,7 +28,7 @@ pub(super) fn of_key(key: &str, count: usize) -> usize {
 
 /// Returns the shard that issued an id. An id outside every shard's range maps to the first shard.
 pub(crate) fn of_id(id: MessageId, count: usize) -> usize {
-    usize::try_from(id >> 45).ok().filter(|shard| *shard < count).unwrap_or(0)
+    usize::try_from(id >> SHARD_SHIFT).ok().filter(|shard| *shard < count).unwrap_or(0)
 }
 
 #[cfg(test)]

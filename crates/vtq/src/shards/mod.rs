@@ -68,6 +68,12 @@ impl Vtq {
         }
     }
 
+    /// Returns the shard that issued the ID of a message or a batch. For the CLI.
+    #[doc(hidden)]
+    pub async fn shard_for_id(&self, id: i64) -> Result<Self> {
+        self.of_id(id).await
+    }
+
     /// Returns this database's shard number, the number of shards, and whether it accepts keys. For the CLI.
     #[doc(hidden)]
     pub async fn which_shard(&self) -> Result<Option<(usize, usize, bool)>> {

@@ -30,9 +30,8 @@ impl Loader for Send<'_> {
         let keys = &self.args.keys;
         let key =
             [&keys.group_key, &keys.exclusive_key, &keys.unique_key].into_iter().find_map(Option::as_deref);
-        // A batch's ID contains the number of its shard, as a message's does.
-        let shard = match self.args.batch_id.and_then(|id| vtq.shards().get((id >> 45) as usize)) {
-            Some(shard) => shard.clone(),
+        let shard = match self.args.batch_id {
+            Some(id) => vtq.shard_for_id(id).await?,
             None => vtq.shard_for(key).await?,
         };
         self.options = expiring(&shard, self.options.clone(), &self.args.options).await?;
