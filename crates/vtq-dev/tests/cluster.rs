@@ -163,6 +163,7 @@ fn server_that_does_not_start_reports_the_cause() {
 
 /// Not a test of its own: what [`owner`] runs in a process of its own.
 #[test]
+#[ignore = "run by owner"]
 fn act_as_owner() {
     let Some(base) = env::var_os("VTQ_DEV_TEST_BASE").map(PathBuf::from) else { return };
     let cluster = Cluster::builder().fetch_if_missing().base_dir(&base).start().unwrap();
@@ -187,7 +188,7 @@ fn act_as_owner() {
 fn owner(base: &Path) -> Command {
     let_children_be_interrupted();
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", "act_as_owner"]).env("VTQ_DEV_TEST_BASE", base);
+    command.args(["--ignored", "--exact", "act_as_owner"]).env("VTQ_DEV_TEST_BASE", base);
     command.stdout(Stdio::null()).process_group(0);
     command
 }

@@ -17,6 +17,7 @@ const URL: &str = "VTQ_TEST_SERVICE_URL";
 /// No test, but the service of the tests below. Its handler makes a table `busy` and works for as long as that is there. It
 /// makes a table `told` once it has been told to stop.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "run by busy_service"]
 async fn act_as_service() {
     let Ok(url) = env::var(URL) else { return };
     let vtq = vtq::Vtq::connect(&url).await.unwrap();
@@ -47,7 +48,9 @@ async fn busy_service() -> (Fixture, Child) {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.queue.send(&1).await.unwrap();
     let mut service = Command::new(env::current_exe().unwrap());
-    service.args(["--nocapture", "--exact", "worker::signal::act_as_service"]).env(URL, fixture.db.url());
+    service
+        .args(["--ignored", "--nocapture", "--exact", "worker::signal::act_as_service"])
+        .env(URL, fixture.db.url());
     let service = service.stdout(Stdio::null()).spawn().unwrap();
     until("the message to run", async || fixture.number("SELECT count(to_regclass('busy'))").await == 1)
         .await;
