@@ -241,6 +241,7 @@ async fn schedule_whose_queue_is_locked_blocks_no_other() {
     task.await.unwrap().unwrap();
 }
 
+#[cfg(feature = "all-tests")]
 #[tokio::test(flavor = "multi_thread")]
 async fn run_is_sent_behind_more_locked_schedules_than_a_poll_returns() {
     let fixture = Fixture::new(QueueOptions::new()).await;

@@ -83,6 +83,7 @@ async fn a_send_that_commits_late_stays_before_a_delayed_message_that_joined_lat
     assert_in_order(&s, 5, "").await;
 }
 
+#[cfg(feature = "all-tests")]
 #[tokio::test]
 async fn the_order_survives_two_steps() {
     let s =

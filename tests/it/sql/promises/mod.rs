@@ -20,7 +20,6 @@ mod combined;
 mod compact;
 #[cfg(feature = "all-tests")]
 mod crash;
-#[cfg(feature = "all-tests")]
 mod dead_letter;
 #[cfg(feature = "all-tests")]
 mod deadlines;
@@ -96,7 +95,6 @@ mod patch;
 mod priority_ranges;
 mod privileges;
 mod races;
-#[cfg(feature = "all-tests")]
 mod read;
 mod redrive;
 #[cfg(feature = "all-tests")]
@@ -123,7 +121,6 @@ mod schedule;
 mod search;
 #[cfg(feature = "all-tests")]
 mod search_pages;
-#[cfg(feature = "all-tests")]
 mod send;
 pub(super) mod steps;
 pub(super) mod steps_after_failure;
