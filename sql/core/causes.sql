@@ -170,9 +170,9 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._is_random(word text)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    -- A name consists of syllables. Unless it follows an underscore, it may also have an acronym, and words like "Id" or "Of".
+    -- A name consists of syllables. Unless it follows an underscore, it may also have an acronym, and words like "Csv" or "Id".
     SELECT word !~ '^_?[a-z]*([A-Z]([aeiouy][a-z]+|[a-z]+[aeiouy][a-z]*))+$'
-        AND word !~ '^([a-z]*[aeiouy][a-z]*)?([A-Z][a-z]*[aeiouy][a-z]*|[AIO][dfnrst]d?)*[A-Z]{0,5}([A-Z][a-z]*[aeiouy][a-z]*|[AIO][dfnrst]d?)*$'
+        AND word !~ '^([a-z]{2,}|[aeiouy])?([A-Z][a-z]{2,}|[A-Z][aeiouy]|[AIOU][dfnprst]|Db)*[A-Z]{0,5}([A-Z][a-z]{2,}|[A-Z][aeiouy]|[AIOU][dfnprst]|Db)*$'
         -- A path has plain words between its separators.
         AND word !~ '(^|[/_-])[A-Z]?[a-z]{4,}($|[/_-])|(^|/)[a-z]{3}/'
         AND length(word) - length(translate(word, 'acdeilnorstu', '')) <= CASE WHEN starts_with(word, '_') THEN 3 ELSE 1 END

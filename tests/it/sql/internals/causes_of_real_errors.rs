@@ -30,6 +30,10 @@ const WORDS: &[&str] = &[
 const NAMES: &[&str] = &[
     "DeleteDBClusterSnapshot",
     "ECONNREFUSED",
+    "ExportCsvJob",
+    "csvToPdfWorker",
+    "SendSmsById",
+    "SyncDbFromFtp",
     "FK_OrderItems_CustomerId",
     "InvalidAccessKeyId",
     "PostgreSQLAdapter",
