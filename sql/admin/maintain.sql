@@ -4,8 +4,9 @@
 --   queue    queue name
 --   returns  {"ran", "partitions_dropped", "attempts_removed", "dead_removed", "compacted", "compaction"}, and "errors"
 --            with the message of each step that failed, and "results_expired" if any were.
---            "has_more" is present if a step has reached its limit, with "is_only_checking" if nothing is left but
---            unfinished batches to check. ran is false when another session is maintaining the queue
+--            "has_more" is present if a step has reached its limit. "is_only_checking" is present if nothing is left but
+--            unfinished batches to check. They count for has_more unless a check of all has ended in the last minute.
+--            ran is false when another session is maintaining the queue
 --   writes   the tables of the queue, vtq._queue, and the shared tables whose rows expire
 --   raises   VT001; 42501 for a role that neither owns the queue nor may work in it; 25006 in a read-only transaction
 -- Every worker calls this periodically; an advisory lock lets one session at a time run it. Rows are deleted in
@@ -24,6 +25,7 @@ DECLARE
     is_owner boolean;
     steps text[] := '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,sleepers,tables}';
     step text;
+    checked_at timestamptz;
 BEGIN
     PERFORM vtq._setting(queue);
     is_owner := coalesce((
@@ -56,7 +58,11 @@ BEGIN
     IF report ? 'has_more' THEN
         report := report - 'is_only_checking';
     ELSIF report ? 'is_only_checking' THEN
-        report := report || '{"has_more": true}';
+        -- The check starts again after each end. A loop over several queues would never see all of them end at once.
+        checked_at := vtq._cursor_time(vtq._take_cursor(queue, 'batches checked'));
+        IF checked_at NOT BETWEEN clock_timestamp() - interval '1 minute' AND clock_timestamp() THEN
+            report := report || '{"has_more": true}';
+        END IF;
     END IF;
     errors := coalesce(report -> 'errors', errors);
     IF errors <> '{}' THEN

@@ -39,6 +39,8 @@ BEGIN
         EXIT WHEN after_id = 0 OR idle_page_ct = 10 AND place IS NOT NULL;
     END LOOP;
     PERFORM vtq._move_cursor(queue, 'batches', after_id) WHERE after_id <> place;
+    -- vtq.maintain reads when a scan in several parts has last reached the end.
+    PERFORM vtq._move_cursor(queue, 'batches checked', vtq._position_at(clock_timestamp())) WHERE after_id = 0 AND place > 0;
     RETURN vtq._expire_batches_v2();
 END;
 $$;

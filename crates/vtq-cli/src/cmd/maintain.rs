@@ -11,6 +11,8 @@ use crate::support::per_queue::{NO_QUEUES, QueueErrors, queues};
 /// The counts in a report. A caller repeats the command while one of them is `FULL`.
 const COUNTS: [&str; 4] = ["partitions_dropped", "attempts_removed", "dead_removed", "results_expired"];
 const FULL: u64 = 10_000;
+/// The keys of a report that has left work for another call.
+const UNFINISHED: [&str; 2] = ["has_more", "is_only_checking"];
 /// One call expires 1,000 batches, and checks as many unfinished ones.
 const MAX_CALLS: usize = 10;
 
@@ -58,10 +60,11 @@ pub(super) async fn run(global: &Global, output: Output, args: &MaintainArgs) ->
 async fn maintain(queue: &Queue) -> vtq::Result<Map<String, Value>> {
     let mut done = queue.maintain().await?;
     for _ in 1..MAX_CALLS {
-        if COUNTS.iter().any(|key| count(&done, key) >= FULL) || done.remove("has_more").is_none() {
+        let is_unfinished = UNFINISHED.iter().any(|key| done.contains_key(*key));
+        if !is_unfinished || COUNTS.iter().any(|key| count(&done, key) >= FULL) {
             break;
         }
-        done.remove("is_only_checking");
+        done.retain(|key, _| !UNFINISHED.contains(&key.as_str()));
         for (key, value) in queue.maintain().await? {
             if COUNTS.contains(&key.as_str()) {
                 let total = count(&done, &key) + value.as_u64().unwrap_or(0);

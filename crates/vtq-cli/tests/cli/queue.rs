@@ -316,6 +316,10 @@ async fn maintenance_checks_more_unfinished_batches_than_one_call_does() {
 
     assert_eq!((report[0].get("has_more"), report[0].get("is_only_checking")), (None, None));
     assert_eq!(cli.sql("SELECT count(kept_until) FROM vtq._batch").await, "1");
+
+    cli.sql("SELECT vtq.ack('q', '{1099}', '{1}')").await;
+    cli.run(&["maintain"]).done();
+    assert_eq!(cli.sql("SELECT count(kept_until) FROM vtq._batch").await, "2");
 }
 
 #[tokio::test]

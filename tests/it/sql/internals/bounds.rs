@@ -172,6 +172,23 @@ async fn maintenance_finishes_a_batch_behind_unfinished_ones_and_expires_all_in_
 }
 
 #[tokio::test]
+async fn loop_over_queues_with_many_unfinished_batches_ends() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "SELECT vtq.create_queue('r');
+        SELECT vtq.fan_out(queue, '{1}') FROM unnest('{q,r}'::text[]) AS queue, generate_series(1, 1100);
+        SELECT vtq.maintain('q')",
+    )
+    .await;
+    let round = "SELECT bool_or(vtq.maintain(queue) ? 'has_more') FROM unnest('{q,r}'::text[]) AS queue";
+
+    assert_eq!([s.value::<bool>(round).await, s.value(round).await], [true, false]);
+
+    s.run("UPDATE vtq._cursor SET place = place - 61000000 WHERE scan = 'batches checked'").await;
+    assert!(s.value::<bool>(round).await);
+}
+
+#[tokio::test]
 async fn maintenance_asks_for_another_call_while_expired_keys_are_left() {
     let s = Session::with_queue("{}").await;
     s.run(
