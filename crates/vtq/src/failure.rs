@@ -51,8 +51,8 @@ pub struct Failure(pub(crate) Box<Report>);
 ///
 /// The report is also its failure's `source()`, so it appears in the chain of any error that wraps the failure.
 /// [`convert`] looks for it there, because a boxed `anyhow::Error` or a transparent error hides the failure itself but
-/// forwards its source.
-#[derive(Clone, PartialEq)]
+/// forwards its source. Other callers find it only if it has something to add to the message.
+#[derive(Clone)]
 pub(crate) struct Report {
     pub(crate) error: Record,
     pub(crate) disposition: Disposition,
@@ -95,7 +95,7 @@ pub(crate) enum Disposition {
 }
 
 /// The stored shape of an error. See `vtq._clean_error`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) outcome: Option<&'static str>,
@@ -275,13 +275,6 @@ impl Failure {
         self.0.error.worker.get_or_insert_with(|| clean(worker_id));
         self
     }
-
-    /// Returns whether the message alone would restore this failure. It then needs no [`Report`] among its causes.
-    fn is_only_a_message(&self) -> bool {
-        let mut plain = Self::new("");
-        plain.0.error.message.clone_from(&self.0.error.message);
-        self.0 == plain.0
-    }
 }
 
 impl fmt::Display for Failure {
@@ -304,7 +297,15 @@ impl fmt::Debug for Failure {
 
 impl StdError for Failure {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        (!self.is_only_a_message()).then_some(&*self.0 as _)
+        (self.0.has_details() || convert::is_looking_for_report()).then_some(&*self.0 as _)
+    }
+}
+
+impl Report {
+    fn has_details(&self) -> bool {
+        let Record { outcome, class, code, message: _, detail, worker: _ } = &self.error;
+        let has_fields = class.is_some() || code.is_some() || detail.is_some() || outcome.is_some();
+        has_fields || self.redacted.is_some() || self.disposition != Disposition::Retry(None)
     }
 }
 
@@ -321,10 +322,6 @@ impl fmt::Display for Report {
             }
             (Disposition::Retry(None), Some(class), _) => write!(f, "class {class}"),
             (Disposition::Retry(None), None, Some(code)) => write!(f, "code {code}"),
-            // The report is the root cause of a step's plain error, which programs may compare or store.
-            (Disposition::Retry(None), None, None) if self.is_from_step => {
-                f.write_str(self.error.message.as_deref().unwrap_or_default())
-            }
             (Disposition::Retry(None), None, None) => f.write_str("to be retried"),
         }
     }

@@ -269,7 +269,8 @@ async fn plain_error_of_a_step_is_its_own_root_cause() {
     let failed = context.checkpoint("ship", async || Err::<(), _>(Failure::new("carrier is down"))).await;
 
     let error = anyhow::Error::from(failed.unwrap_err()).context("order 7");
-    assert_eq!(error.root_cause().to_string(), "carrier is down");
+    assert!(error.root_cause().is::<Failure>());
+    assert_eq!(format!("{error:#}"), "order 7: carrier is down");
     assert_eq!(Failure::from(error).message(), "order 7: carrier is down");
 }
 
