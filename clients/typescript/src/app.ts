@@ -25,7 +25,7 @@ export interface AppOptions extends Hooks {
    */
   database?: string | DatabaseSettings;
   /** Options by queue name. `migrate` and `run` apply them. */
-  queues?: Record<string, QueueOptions>;
+  queues?: Record<string, QueueOptions<readonly number[] | `${number}..${number}`>>;
 }
 
 /**

@@ -79,15 +79,15 @@ interface Rate {
   interval: Duration;
 }
 
-/** The options of `vtq.create_queue`. */
-export interface QueueOptions {
+/** The options of `vtq.create_queue`. For a range of priorities, use `QueueOptions<'100..-100'>`. */
+export interface QueueOptions<Priorities = readonly number[]> {
   visibilityTimeout?: Duration;
   maxAttempts?: number;
   backoff?: Backoff;
   timeout?: Duration | null;
   circuitBreaker?: boolean;
   /** The levels in delivery order: up to 16 numbers, or a range of up to 256 such as `'100..-100'`. */
-  priorities?: readonly number[] | `${number}..${number}`;
+  priorities?: Priorities;
   aging?: Duration | null;
   exclusiveLimit?: number;
   groupOnDead?: 'continue' | 'pause';

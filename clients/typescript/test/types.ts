@@ -9,7 +9,7 @@ import type pg from 'pg';
 import type { Sql } from 'postgres';
 import type { Sequelize } from 'sequelize';
 import type { DataSource } from 'typeorm';
-import { App, type Context, createBatch, declareJob, enqueueBatch, fanOut, type Handler, type Job, type JobOptions, type Schedule, scheduleAdd } from 'vtq-postgres';
+import { App, type Context, createBatch, declareJob, enqueueBatch, fanOut, type Handler, type Job, type JobOptions, type QueueOptions, type Schedule, scheduleAdd } from 'vtq-postgres';
 import { assertEnqueued, run, runJobs, withRollback } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -230,3 +230,10 @@ const shipment = app.job('shipment', (payload: { customer: { id: number; name: s
 void shipment.cancelAll(pool, { customer: { id: 7 }, tags: ['gift'] });
 // @ts-expect-error -- The key is misspelled.
 void shipment.cancelAll(pool, { costumer: { id: 7 } });
+
+const listed: QueueOptions = { priorities: [10, 0] };
+const ranged: QueueOptions<'100..-100'> = { priorities: '100..-100' };
+Math.max(...(listed.priorities ?? []));
+new App({ queues: { listed, ranged, inline: { priorities: '0..255' } } });
+// @ts-expect-error A range has two numbers.
+new App({ queues: { wrong: { priorities: 'high' } } });
