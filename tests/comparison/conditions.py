@@ -23,6 +23,7 @@ from delay import DelayingProxy
 from trial import interrupted
 from workload import JOBS, KILLS, Conditions, Outcome, Workload
 
+ROUND_TRIPS = {"20ms": 0.02, "80ms": 0.08}
 VALUES = {
     "workers": (1, 3),
     "attempts": (1, 2, 5),
@@ -30,9 +31,9 @@ VALUES = {
     "load": ("stream", "backlog"),
     "limit": ("none", "groups", "exclusive", "rate"),
     "fault": KILLS,
-    "access": ("owner", "restricted", "pooler", "distant"),
+    "access": ("owner", "restricted", "pooler", *ROUND_TRIPS),
+    "trouble": ("none", "snapshot", "flapping"),
 }
-ROUND_TRIP = 0.02
 # A kill interrupts a varying number of jobs. Of two equal builds, one is always the worse in at most 1 of 3,432 comparisons.
 ROUNDS = 7
 COMPARED = ("dead", "repeated")
@@ -117,7 +118,7 @@ def compare_all(comparison: Comparison, cases: list[Conditions], parallel: int) 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/comparison/run conditions", description=__doc__)
-    parser.add_argument("pattern", nargs="?", default="*", help="a glob for a row's conditions, such as '1.5.*.distant'")
+    parser.add_argument("pattern", nargs="?", default="*", help="a glob for a row's conditions, such as '1.5.*.80ms.*'")
     parser.add_argument("--parallel", type=int, default=8, help="the number of concurrent trials (default: 8)")
     arguments = parser.parse_args()
     cases = [case for case in covering_cases() if fnmatch(name_of(case), arguments.pattern)]
@@ -137,7 +138,7 @@ def main() -> int:
             "owner": server.url,
             "restricted": lambda database: server.url(database).replace("user=postgres", "user=worker"),
             "pooler": lambda database: server.url(database, pooler_port),
-            "distant": DelayingProxy(server, ROUND_TRIP).url,
+            **{name: DelayingProxy(server, seconds).url for name, seconds in ROUND_TRIPS.items()},
         }
         failed = compare_all(Comparison(programs, urls, directory), cases, arguments.parallel)
     if failed:

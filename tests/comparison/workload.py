@@ -3,21 +3,25 @@
 import itertools
 import json
 import shlex
+import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
 import psycopg
+import troubles
 from trial import IDLE_SECONDS, Unfinished, interrupted
 from worker import Worker
 
 HANDLER = Path(__file__).with_name("handlers") / "timed.sh"
 SLOTS = 4
 KEYS = 10
-KILLS = {"stop": 0, "kill": 1, "two-kills": 2}
+# How many attempts a fault may cost another job. A poison job crashes three workers before it runs alone.
+KILLS = {"stop": 0, "kill": 1, "two-kills": 2, "poison": 3}
 # The seconds of a job, and the number of jobs in a backlog. Over 200 keyed jobs make their keys take turns.
 JOBS = {"short": (0.02, 300), "long": (1.5, 30)}
 STREAM_JOBS = 16
@@ -32,6 +36,7 @@ class Conditions(NamedTuple):
     limit: str
     fault: str
     access: str
+    trouble: str
 
 
 class Outcome(NamedTuple):
@@ -54,14 +59,16 @@ class Workload:
         self.directory = directory
         self.workers: list[Worker] = []
         self.sent: list[int] = []
+        self.poison: int | None = None
         directory.mkdir()
-        for name in ("starts", "ends"):
+        for name in ("starts", "ends", "failures"):
             (directory / name).touch()
 
     def run(self) -> Outcome:
         began_at = time.monotonic()
         try:
-            self.play()
+            with ExitStack() as stack:
+                self.play(stack)
             failures = list(self.failures())
         except Unfinished as error:
             failures = [str(error)]
@@ -71,8 +78,10 @@ class Workload:
         starts = self.jobs_in("starts")
         return Outcome(len(self.stored("orders_dlq")), len(starts) - len(set(starts)), round(time.monotonic() - began_at), failures)
 
-    def play(self) -> None:
-        options: dict[str, object] = {"max_attempts": self.conditions.attempts}
+    def play(self, stack: ExitStack) -> None:
+        if self.conditions.trouble == "snapshot":
+            stack.enter_context(troubles.old_snapshot(self.db))
+        options: dict[str, object] = {"max_attempts": self.conditions.attempts, "backoff": {"base": 1}}
         if self.conditions.limit == "rate":
             options["rate"] = {"limit": 40 if self.conditions.jobs == "short" else 3, "interval": "1 s"}
         self.db.execute("SELECT vtq.set_queue('orders', %s::jsonb)", [json.dumps(options)])
@@ -82,7 +91,11 @@ class Workload:
         with ThreadPoolExecutor(1) as pool:
             sending = pool.submit(self.send_all)
             self.wait_until("a third of the jobs have started", lambda: len(self.lines("starts")) >= self.job_count() // 3)
-            self.replace_worker()
+            if self.conditions.trouble == "flapping":
+                stack.enter_context(troubles.flapping_service(self.directory))
+            if self.conditions.fault != "poison":
+                self.replace_worker()
+            self.wait_until("all jobs are sent", sending.done)
             sending.result()
         if self.conditions.fault == "two-kills":
             self.wait_until("an interrupted job runs, or none is left", lambda: self.is_rerunning() or not self.stored("orders"))
@@ -95,10 +108,14 @@ class Workload:
     def send_all(self) -> None:
         key = {"groups": "group_key", "exclusive": "exclusive_key"}.get(self.conditions.limit)
         jobs = [{"queue": "orders", "payload": n} | ({key: str(n % KEYS)} if key else {}) for n in range(self.job_count())]
+        poison = len(jobs) // 2
+        if self.conditions.fault == "poison":
+            jobs[poison]["payload"] = "poison"
         for batch in [jobs] if self.conditions.load == "backlog" else [[job] for job in jobs]:
             rows = self.db.execute("SELECT msg_id FROM vtq.enqueue(%s::jsonb) ORDER BY place", [json.dumps(batch)])
             self.sent += [msg_id for (msg_id,) in rows]
             time.sleep(STREAM_INTERVAL)
+        self.poison = self.sent[poison] if self.conditions.fault == "poison" else None
 
     def start_worker(self) -> None:
         number = str(len(self.workers))
@@ -116,6 +133,13 @@ class Workload:
             worker.kill()
         self.start_worker()
 
+    def replace_crashed_workers(self) -> None:
+        for worker in [each for each in self.workers if not each.is_stopped and each.process.poll() is not None]:
+            if self.conditions.fault != "poison" or worker.process.returncode != -signal.SIGKILL:
+                raise Unfinished(f"{worker.name} has exited with {worker.process.returncode}")
+            worker.kill()
+            self.start_worker()
+
     def is_rerunning(self) -> bool:
         starts = self.jobs_in("starts")
         return len(starts) > len(set(starts))
@@ -126,10 +150,14 @@ class Workload:
         completed = self.stored("orders_archive") & set(self.jobs_in("ends"))
         if lost := set(self.sent) - completed - dead:
             yield f"{len(lost)} jobs were neither completed nor dead-lettered"
-        if dead and kills < attempts:
-            yield f"{len(dead)} jobs were dead-lettered after {kills} kills"
-        if (most := max(Counter(starts).values())) > min(attempts, kills + 1):
-            yield f"a job started {most} times"
+        failed = Counter(self.jobs_in("failures"))
+        # After a crash, a last attempt runs alone, so a poison job cannot end it.
+        fatal_kills = min(kills, max(1, attempts - 1)) if self.poison else kills
+        if unexplained := [msg_id for msg_id in dead - {self.poison} if fatal_kills + failed[msg_id] < attempts]:
+            yield f"{len(unexplained)} jobs were dead-lettered after {kills} kills"
+        for msg_id, count in Counter(starts).items():
+            if count > (attempts if msg_id == self.poison else min(attempts, kills + failed[msg_id] + 1)):
+                yield f"job {msg_id} started {count} times"
         for key in range(KEYS if self.conditions.limit == "groups" else 0):
             order = [msg_id for msg_id in starts if msg_id in self.sent[key::KEYS]]
             if order != sorted(order):
@@ -148,6 +176,7 @@ class Workload:
 
     def wait_until(self, what: str, condition: Callable[[], object]) -> None:
         while not condition():
+            self.replace_crashed_workers()
             if time.time() > (self.directory / "starts").stat().st_mtime + IDLE_SECONDS:
                 raise Unfinished(f"timed out waiting until {what}")
             if interrupted.wait(0.1):
