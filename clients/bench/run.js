@@ -17,9 +17,15 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
 });
 const isSelected = (name) => positionals.length === 0 || positionals.some((pattern) => new RegExp(pattern).test(name));
+const { VTQ_PREVIOUS } = process.env;
+const withPreviousBuild = (participant) =>
+  participant.isVtq && VTQ_PREVIOUS
+    ? [participant, { ...participant, name: `previous ${participant.name}`, env: { ...participant.env, VTQ_BINARY: VTQ_PREVIOUS }, current: participant }]
+    : [participant];
 const rows = cases.flatMap((one) =>
   one.participants
     .filter((participant) => isSelected(`${one.name}: ${participant.name}`))
+    .flatMap(withPreviousBuild)
     .map((participant) => ({ case: one, participant, runs: [] })),
 );
 
@@ -57,18 +63,26 @@ const whole = (number) => Math.round(number).toLocaleString('en-US');
 const median = (runs, key) => percentile(runs.map((run) => run[key]), 0.5);
 const withRange = (numbers, format) => `${format(percentile(numbers, 0.5))} (${format(Math.min(...numbers))}..${format(Math.max(...numbers))})`;
 
-/** Divides each of vtq's rates by the fastest peer's rate in the same case, language and round. */
-function ratio({ case: one, participant, runs }) {
+/** Divides the rates of the same round. */
+const ratio = (row, other) => withRange(row.runs.map(({ rate }, round) => rate / other.runs[round].rate), (number) => number.toFixed(2));
+
+/** Compares vtq with the fastest peer in the same case and language. */
+function ratioToPeer(ours) {
+  const { case: one, participant } = ours;
   const peers = rows.filter((row) => row.case === one && !row.participant.isVtq && row.participant.program[0] === participant.program[0]);
   const fastest = peers.toSorted((a, b) => median(b.runs, 'rate') - median(a.runs, 'rate'))[0];
-  if (!participant.isVtq || !fastest) return '';
-  return withRange(runs.map(({ rate }, round) => rate / fastest.runs[round].rate), (number) => number.toFixed(2));
+  return participant.isVtq && fastest ? ratio(ours, fastest) : '';
+}
+
+function ratioToPreviousBuild(ours) {
+  const previous = rows.find((row) => row.case === ours.case && row.participant.current === ours.participant);
+  return previous ? ratio(ours, previous) : '';
 }
 
 console.log(`PostgreSQL ${settings.rows[0].version}, fsync ${settings.rows[0].fsync}, Node.js ${process.version}, ${values.rounds} rounds.\n`);
-console.log('| Case | Queue | Jobs per second | Ratio to the fastest peer |\n|---|---|--:|--:|');
+console.log('| Case | Queue | Jobs per second | Ratio to the fastest peer | Ratio to the previous build |\n|---|---|--:|--:|--:|');
 for (const row of rows) {
-  console.log(`| ${row.case.name} | ${row.participant.name} | ${withRange(row.runs.map(({ rate }) => rate), whole)} | ${ratio(row)} |`);
+  console.log(`| ${row.case.name} | ${row.participant.name} | ${withRange(row.runs.map(({ rate }) => rate), whole)} | ${ratioToPeer(row)} | ${ratioToPreviousBuild(row)} |`);
 }
 console.log('\n| Worker | Pickup latency, median | 95th percentile | Peak memory | Connections |\n|---|--:|--:|--:|--:|');
 for (const { participant, runs } of rows.filter((row) => row.case.hasPings)) {
