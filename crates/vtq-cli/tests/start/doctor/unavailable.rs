@@ -6,6 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::Site;
+use crate::worker::Worker;
 
 /// Runs a worker until doctor shows `error`, and checks that its message completes after `repair`.
 async fn fails_until_repaired(site: &Site, handler: &[&str], error: &str, repair: impl Future<Output = ()>) {
@@ -86,6 +87,27 @@ async fn receiver_that_starts_late_costs_no_rate_limit_with_the_default_attempts
 
     assert!(refused <= 10, "{refused} of 30 messages were read");
     site.until("SELECT count(*) >= 20 FROM vtq.q_archive").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_waits_for_its_proxy_and_not_for_the_receiver_behind_it() {
+    let site = Site::new(r#"{"max_attempts": 1}"#).await;
+    let [proxy, receiver] = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
+    let [proxy_url, url] = [&proxy, &receiver].map(|socket| {
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        format!("http://{}/", socket.local_addr().unwrap())
+    });
+    site.world.send("1").await;
+    let _worker =
+        Worker::start(site.world.command(&["--queues", "q", "--url", &url]).env("http_proxy", proxy_url));
+    site.until("SELECT read_ct = 1 AND vt <= now() FROM vtq.q").await;
+
+    let listener = proxy.listen(2).unwrap();
+
+    let first = answer(listener.accept().await.unwrap().0).await;
+    assert!(first.is_err(), "the first connection was a request, so the worker has not tested the proxy");
+    answer(listener.accept().await.unwrap().0).await.unwrap();
+    site.until("SELECT count(*) = 1 FROM vtq.q_archive").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
