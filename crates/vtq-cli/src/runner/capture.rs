@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 pub(super) use self::buffer::Buffer;
-use super::run_result::ErrorInfo;
+use super::run_result::{ErrorInfo, short};
 use crate::output::clean_lines;
 
 /// How long to wait for EOF after the command exits. A process that left the group can keep the pipe open forever.
@@ -86,6 +86,16 @@ pub(super) fn error_in(buffer: &mut Buffer) -> ErrorInfo {
     let (class, message) = cause.map_or((None, None), |cause| (cause.class, Some(cause.message)));
     let detail = Some(text).filter(|text| !text.is_empty() && Some(text) != message.as_ref());
     ErrorInfo { class, code: None, message, detail }
+}
+
+/// Reduces an indented JSON document from standard output to its last field, unless it names an error.
+/// Such a document may be a payload or a response, and alerts quote the message.
+pub(super) fn without_data(error: ErrorInfo) -> ErrorInfo {
+    let is_data = |text: &&str| text.contains('\n') && !text.to_ascii_lowercase().contains("\"error");
+    let Some(document) = error.message.as_deref().filter(is_data) else { return error };
+    let field = document.lines().rfind(|line| line.chars().any(char::is_alphanumeric));
+    let message = field.map(|line| short(line.trim_start()));
+    ErrorInfo { message, detail: error.detail.or(error.message), ..error }
 }
 
 fn lock(buffer: &Mutex<Buffer>) -> MutexGuard<'_, Buffer> {

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use vtq::worker::Availability;
 use vtq::{Context, Failure, Message, MessageId};
 
-use super::capture::{Capture, Stream};
+use super::capture::{Capture, Stream, without_data};
 use super::child::{Child, Program};
 use super::curl;
 use super::reply::Reply;
@@ -178,7 +178,7 @@ fn known(status: ExitStatus, id: MessageId, out: &Capture, err: &Capture) -> Err
     let text = format!("the command ended with {name} and wrote nothing to stderr");
     let mut error_info = err.error_info();
     if error_info.message.is_none() && Reply::in_last_line(&out.last_line(), id).is_none() {
-        error_info = out.error_info();
+        error_info = without_data(out.error_info());
     }
     if !run_result::ended_by_itself(status) {
         // The command was killed, so an error that it printed earlier is not the cause.

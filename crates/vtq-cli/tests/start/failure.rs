@@ -39,6 +39,25 @@ async fn error_is_the_most_informative_line_of_stderr() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn indented_json_on_stdout_is_the_message_only_if_it_names_an_error() {
+    let data = "{\n  \"password\": \"S3CRET\",\n  \"state\": \"locked\"\n}";
+    let error = "{\n  \"errorCode\": \"card_declined\",\n  \"state\": \"locked\"\n}";
+    for (output, message) in [(data, "\"state\": \"locked\""), (error, error)] {
+        for kind in ["--exec", "--pipe"] {
+            let world = World::with_options(PATIENT).await;
+            let id = send_with_output(&world, "1", output).await;
+
+            world.once(&[kind, "read -r request; cat output-*; exit 1"]).await;
+
+            let attempt = world.attempt(id).await;
+            let stored = attempt["error_message"].as_str().unwrap();
+            assert!(stored.contains(message) && !stored.contains("S3CRET"), "{kind}: {attempt}");
+            assert!(output == error || attempt["error_detail"] == data, "{kind}: {attempt}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn error_of_curl_has_the_body_of_the_response() {
     let world = World::with_options(PATIENT).await;
     let body = "{\n  \"error\": {\n    \"code\": \"card_declined\"\n  }\n}";

@@ -13,7 +13,7 @@ use super::forward::Forwarder;
 use super::line::{self, Keys, Kind};
 use super::log_entries::{LogEntries, Meaning};
 use crate::args::start::Output;
-use crate::runner::capture::{Buffer, error_in};
+use crate::runner::capture::{Buffer, error_in, without_data};
 use crate::runner::progress;
 use crate::runner::run_result::ErrorInfo;
 
@@ -231,6 +231,6 @@ impl Stdout {
 
     /// Returns the error found in the stray output.
     pub(super) fn error_info(&mut self) -> ErrorInfo {
-        self.stray.as_deref_mut().map(error_in).unwrap_or_default()
+        self.stray.as_deref_mut().map(error_in).map(without_data).unwrap_or_default()
     }
 }
