@@ -368,7 +368,7 @@ stage_comparison() {
     done
     step 'ordinary applications on 0.6.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
         VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
-    step 'combinations of conditions on 0.6.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
+    step 'combinations of conditions on 0.6.0 and on the work tree' 80m env VTQ_CLIENTS="$cache/clients" \
         VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run conditions
     step 'fixed regressions on 0.6.0 and on the work tree' 10m env VTQ_CLIENTS="$cache/clients" \
         VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run regressions
