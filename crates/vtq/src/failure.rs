@@ -2,6 +2,7 @@
 
 mod convert;
 mod reason;
+mod search;
 mod summary;
 
 use std::error::Error as StdError;
@@ -297,7 +298,7 @@ impl fmt::Debug for Failure {
 
 impl StdError for Failure {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        (self.0.has_details() || convert::is_looking_for_report()).then_some(&*self.0 as _)
+        (self.0.has_details() || search::is_running()).then_some(&*self.0 as _)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Converts any error into a `Failure`.
 
 use std::any::type_name;
-use std::cell::Cell;
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
 use std::io;
@@ -9,7 +8,7 @@ use std::marker::PhantomData;
 
 use tokio_postgres::error::DbError;
 
-use super::{Failure, Report, clean};
+use super::{Failure, Report, clean, search};
 use crate::error::{Error, causes, join_causes};
 
 type Boxed = Box<dyn StdError + Send + Sync>;
@@ -45,33 +44,14 @@ fn convert(error: Boxed, given: &str) -> Failure {
     };
     // A `Report` in the chain carries metadata, and is not part of the message.
     let message = join_causes(causes(&*error).filter(|cause| !cause.is::<Report>()));
-    let mut failure =
-        find_report(&*error).map_or_else(|| Failure::new(""), |report| Failure(Box::new(report.clone())));
+    let found = search::find::<Report>(&*error);
+    let mut failure = found.map_or_else(|| Failure::new(""), |report| Failure(Box::new(report.clone())));
     let record = &mut failure.0.error;
     record.message = Some(clean(&message));
     record.class = record.class.take().or_else(|| class(&*error, given).map(|class| clean(&class)));
     record.code = record.code.take().or_else(|| causes(&*error).find_map(code).map(str::to_owned));
     record.detail = record.detail.take().or_else(|| backtrace(&*error).map(|trace| clean(&trace)));
     failure
-}
-
-thread_local! {
-    static IS_LOOKING_FOR_REPORT: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Returns whether [`find_report`] is running. Every failure then returns its report as its source.
-///
-/// If it always did, a plain failure would not be its own root cause, and its printed chain would have another line.
-pub(super) fn is_looking_for_report() -> bool {
-    IS_LOOKING_FOR_REPORT.get()
-}
-
-/// Returns the report of the outermost failure that an error wraps.
-fn find_report<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a Report> {
-    IS_LOOKING_FOR_REPORT.set(true);
-    let found = causes(error).find_map(|cause| cause.downcast_ref::<Report>());
-    IS_LOOKING_FOR_REPORT.set(false);
-    found
 }
 
 /// Returns the SQLSTATE of the cause that sqlx attaches to a database error.
