@@ -70,7 +70,8 @@ function inTransaction(connection: Connection, token: string): Query {
           ([row]) => (isOvertaken ||= !row?.found),
           () => undefined,
         );
-        timer = setTimeout(check, waited, 2 * waited);
+        // Of several checks that are sent together, the driver forgets all but the first. The jitter separates them.
+        timer = setTimeout(check, waited * (0.5 + Math.random()), 2 * waited);
       };
       timer = setTimeout(check, FIRST_CHECK_MS, FIRST_CHECK_MS);
     });

@@ -152,6 +152,19 @@ test('a call with an asynchronous schema succeeds after a long wait for a lock',
   assert.deepEqual(await enqueued(pool, job), [1]);
 });
 
+test('many calls that postgres.js 3 forgets all fail, even if their checks become due together', { timeout: 120_000 }, async (t) => {
+  const { transaction, close } = await libraries['postgres-3'](main);
+  t.after(close);
+  const before = await state();
+  const job = jobs['a schema that awaits a timer'];
+  // Timers that expire while the event loop is blocked run together.
+  const blockEventLoop = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 600);
+
+  await abandon((work) => transaction(work).finally(blockEventLoop), Array(50).fill((tx) => job.enqueue(tx, 1)));
+
+  assert.deepEqual(await state(), before);
+});
+
 const CHANGES = [
   [['BEGIN'], ['COMMIT', 'BEGIN'], /the transaction ended before this call/],
   [['BEGIN'], ['ROLLBACK', 'BEGIN'], /the transaction ended before this call/],
