@@ -259,10 +259,7 @@ AS $$
             SELECT FROM pg_catalog.pg_trigger AS t
             WHERE t.tgrelid = to_regclass(format('vtq.%I', $1)) AND t.tgfoid = to_regproc('vtq._wake')
         )
-        AND NOT EXISTS (
-            SELECT FROM vtq._per_queue_functions($1) AS per_queue_function
-            WHERE to_regproc(per_queue_function) IS NULL
-        )
+        AND NOT EXISTS (SELECT FROM vtq._missing_operations($1))
 $$;
 
 -- vtq._moved: finds a table of vtq that was moved to another schema.

@@ -76,9 +76,8 @@ BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended('vtq.defaults', 0));
     FOR missing IN
         SELECT q.queue, o.operation
-        FROM vtq._queue AS q CROSS JOIN unnest(vtq._per_queue_operations()) AS o (operation)
+        FROM vtq._queue AS q CROSS JOIN vtq._missing_operations(q.queue) AS o (operation)
         WHERE to_regclass(format('vtq.%I', q.queue)) IS NOT NULL
-            AND to_regproc(vtq._per_queue_function(q.queue, o.operation)) IS NULL
         -- This excludes a rename and a drop. A row lock needs no space in the server's lock table.
         FOR KEY SHARE OF q
     LOOP

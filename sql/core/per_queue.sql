@@ -113,11 +113,8 @@ BEGIN
             has_function_privilege('public', p.oid, 'EXECUTE')
         ), '' ORDER BY o.position), 'UTF8')), 'hex') || '.'
         FROM unnest(vtq._per_queue_operations()) WITH ORDINALITY AS o (operation, position)
-        LEFT JOIN LATERAL (
-            SELECT f.* FROM pg_catalog.pg_proc AS f
-            WHERE f.oid = to_regproc(vtq._per_queue_function(queue, o.operation))
-            OFFSET 0
-        ) AS p ON true
+        LEFT JOIN vtq._installed_functions(queue) AS installed ON installed.operation = o.operation
+        LEFT JOIN LATERAL (SELECT f.* FROM pg_catalog.pg_proc AS f WHERE f.oid = installed.function OFFSET 0) AS p ON true
     );
 END;
 $$;
@@ -192,13 +189,21 @@ CREATE OR REPLACE FUNCTION vtq._per_queue_function(queue text, operation text)
 RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT 'vtq.' || quote_ident('_' || coalesce(queue, '') || '.' || operation) $$;
 
--- vtq._per_queue_functions: the names of all per-queue functions of a queue, as vtq._per_queue_function returns them.
+-- vtq._missing_operations: the operations for which a queue has no function.
 --   queue    queue name
-CREATE OR REPLACE FUNCTION vtq._per_queue_functions(queue text)
+-- Before PostgreSQL 17, each lookup by name searches all names that the session has looked up. That would take quadratic time
+-- for all queues. So to_regproc only confirms that a function is still missing since the snapshot.
+CREATE OR REPLACE FUNCTION vtq._missing_operations(queue text)
 RETURNS SETOF text
-LANGUAGE sql
-IMMUTABLE
+LANGUAGE plpgsql
+STABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT vtq._per_queue_function($1, o.operation) FROM unnest(vtq._per_queue_operations()) AS o (operation)
+DECLARE
+    installed CONSTANT text[] := ARRAY(SELECT f.operation FROM vtq._installed_functions(queue) AS f);
+BEGIN
+    RETURN QUERY
+    SELECT o.operation FROM unnest(vtq._per_queue_operations()) AS o (operation)
+    WHERE CASE WHEN o.operation = ANY (installed) THEN false ELSE to_regproc(vtq._per_queue_function(queue, o.operation)) IS NULL END;
+END;
 $$;

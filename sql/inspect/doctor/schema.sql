@@ -266,7 +266,7 @@ BEGIN
         format('it lacks %s, so reads or sends fail or slow down', string_agg(m.name, ', ')),
         format('SELECT vtq.create_queue(%L);', queue)
     FROM (
-        SELECT f AS name FROM vtq._per_queue_functions(queue) AS f WHERE to_regproc(f) IS NULL
+        SELECT vtq._per_queue_function(queue, o.operation) AS name FROM vtq._missing_operations(queue) AS o (operation)
         UNION ALL
         SELECT format('vtq.%I', s.name) FROM unnest(ARRAY['_' || queue || '_front', '_' || queue || '_seq']) AS s (name)
         WHERE to_regclass(format('vtq.%I', s.name)) IS NULL
