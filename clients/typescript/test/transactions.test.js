@@ -152,7 +152,7 @@ test('a call with an asynchronous schema succeeds after a long wait for a lock',
   assert.deepEqual(await enqueued(pool, job), [1]);
 });
 
-test('many calls that postgres.js 3 forgets all fail, even if their checks become due together', { timeout: 120_000 }, async (t) => {
+test('many calls that postgres.js 3 forgets end and write nothing, even if their checks become due together', { timeout: 120_000 }, async (t) => {
   const { transaction, close } = await libraries['postgres-3'](main);
   t.after(close);
   const before = await state();
