@@ -114,6 +114,7 @@ $$;
 
 -- vtq._may_all_writers_request: whether every role that may change a queue's messages may request a lower mark.
 -- Only then does the mark have floors. A role whose privileges were granted by hand may lack that one.
+-- It returns false if the current role may not read the catalog.
 CREATE OR REPLACE FUNCTION vtq._may_all_writers_request(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -132,6 +133,8 @@ BEGIN
         CROSS JOIN LATERAL aclexplode(o.acl) AS g
         WHERE g.privilege_type = 'UPDATE' AND NOT vtq._may_request(CASE g.grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(g.grantee) END)
     );
+EXCEPTION WHEN insufficient_privilege THEN
+    RETURN false;
 END;
 $$;
 

@@ -120,6 +120,7 @@ END;
 $$;
 
 -- vtq._has_current_functions: whether a queue's functions were built from the installed files, and are unchanged.
+-- It returns false if the role may not read the catalog, because reads call it.
 CREATE OR REPLACE FUNCTION vtq._has_current_functions(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -127,9 +128,12 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    comment CONSTANT text := obj_description(to_regproc(vtq._per_queue_function(queue, 'read')), 'pg_proc');
+    comment text;
 BEGIN
+    comment := obj_description(to_regproc(vtq._per_queue_function(queue, 'read')), 'pg_proc');
     RETURN CASE WHEN comment IS NULL THEN false ELSE comment = vtq._functions_comment(queue) END;
+EXCEPTION WHEN insufficient_privilege THEN
+    RETURN false;
 END;
 $$;
 
@@ -174,10 +178,11 @@ LANGUAGE sql
 STABLE
 SET search_path = pg_catalog
 AS $$
-    SELECT p.oid::regprocedure, split_part(p.proname, '.', 2), p.prosrc, pg_has_role(p.proowner, 'USAGE')
+    SELECT p.oid::regprocedure, substr(p.proname, length($1) + 3), p.prosrc, pg_has_role(p.proowner, 'USAGE')
     FROM pg_catalog.pg_proc AS p
     -- The names that begin with "_<queue>." sort before "_<queue>/" in the index.
-    WHERE p.proname > ('_' || $1 || '.')::name AND p.proname < ('_' || $1 || '/')::name AND p.pronamespace = 'vtq'::regnamespace
+    WHERE p.proname > ('_' || $1 || '.')::name COLLATE "C" AND p.proname < ('_' || $1 || '/')::name COLLATE "C"
+        AND p.pronamespace = 'vtq'::regnamespace
 $$;
 
 -- vtq._per_queue_function: the quoted, schema-qualified name of a per-queue function.
@@ -191,8 +196,8 @@ AS $$ SELECT 'vtq.' || quote_ident('_' || coalesce(queue, '') || '.' || operatio
 
 -- vtq._missing_operations: the operations for which a queue has no function.
 --   queue    queue name
--- Before PostgreSQL 17, each lookup by name searches all names that the session has looked up. That would take quadratic time
--- for all queues. So to_regproc only confirms that a function is still missing since the snapshot.
+-- Before PostgreSQL 16.3, each lookup by name searches all names that the session has looked up. That would take quadratic time
+-- for all queues. So it first searches pg_proc, unless the role may not, or the snapshot may be old.
 CREATE OR REPLACE FUNCTION vtq._missing_operations(queue text)
 RETURNS SETOF text
 LANGUAGE plpgsql
@@ -200,8 +205,11 @@ STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    installed CONSTANT text[] := ARRAY(SELECT f.operation FROM vtq._installed_functions(queue) AS f);
+    installed text[] := '{}';
 BEGIN
+    IF has_table_privilege('pg_catalog.pg_proc', 'SELECT') AND current_setting('transaction_isolation') = 'read committed' THEN
+        installed := ARRAY(SELECT f.operation FROM vtq._installed_functions(queue) AS f);
+    END IF;
     RETURN QUERY
     SELECT o.operation FROM unnest(vtq._per_queue_operations()) AS o (operation)
     WHERE CASE WHEN o.operation = ANY (installed) THEN false ELSE to_regproc(vtq._per_queue_function(queue, o.operation)) IS NULL END;

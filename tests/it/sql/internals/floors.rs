@@ -233,6 +233,33 @@ async fn a_queue_with_outdated_functions_gets_no_floors() {
 }
 
 #[tokio::test]
+async fn a_reader_that_may_not_read_the_catalog_gets_a_mark_without_floors() {
+    for (catalog, has_floors_first) in
+        [("pg_proc", false), ("pg_description", false), ("pg_class", true), ("pg_attribute", true)]
+    {
+        let s = Session::with_queue("{}").await;
+        let role = Role::create(&s, "reader").await;
+        s.run(&format!("SELECT vtq.grant('q', '{}', 'work')", role.name())).await;
+        let hide = format!("REVOKE SELECT ON {catalog} FROM PUBLIC; SET ROLE {}", role.name());
+        let holder = add_floors(&s).await;
+        if !has_floors_first {
+            s.run("DELETE FROM vtq._low_water").await;
+        }
+        s.run(SEND_KEYED).await;
+        s.run(&hide).await;
+
+        assert_eq!(drain(&s, "q").await, "0 0", "{catalog}");
+        advance(&s).await;
+
+        s.run("RESET ROLE").await;
+        assert_eq!(s.count("vtq._low_water").await, 1, "{catalog}");
+        assert!(!s.value::<bool>(HAS_FLOORS).await, "{catalog}");
+        holder.run("COMMIT").await;
+        role.drop(&s).await;
+    }
+}
+
+#[tokio::test]
 async fn an_explicit_sweep_restarts_a_stalled_lane_immediately() {
     let s = Session::with_queue("{}").await;
     let _holder = add_floors(&s).await;

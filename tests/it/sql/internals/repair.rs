@@ -119,3 +119,49 @@ async fn functions_of_a_queue_are_public_despite_default_privileges() {
     let is_public = "SELECT bool_and(has_function_privilege('public', function, 'EXECUTE')) FROM vtq._installed_functions('r')";
     assert!(s.value::<bool>(is_public).await);
 }
+
+#[tokio::test]
+async fn a_role_that_may_not_read_pg_proc_repeats_create_queue() {
+    let s = Session::with_queue("{}").await;
+    let role = Role::create(&s, "worker").await;
+    let name = role.name();
+    s.run(&format!(
+        "SELECT vtq.grant('q', '{name}', 'work'); REVOKE SELECT ON pg_proc FROM PUBLIC; SET ROLE {name}"
+    ))
+    .await;
+
+    assert!(!s.value::<bool>("SELECT vtq.create_queue('q')").await);
+
+    s.run("RESET ROLE").await;
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn create_queue_repeats_with_a_name_that_has_a_collation() {
+    let s = Session::with_queue("{}").await;
+    s.run(r#"CREATE TABLE tenant (name text COLLATE "POSIX"); INSERT INTO tenant VALUES ('q')"#).await;
+
+    assert!(!s.value::<bool>("SELECT vtq.create_queue(name) FROM tenant").await);
+}
+
+#[tokio::test]
+async fn a_function_that_was_renamed_with_a_suffix_is_recreated() {
+    let s = Session::with_queue("{}").await;
+    s.run(r#"ALTER FUNCTION vtq."_q.claim" RENAME TO "_q.claim.old""#).await;
+
+    s.run("SELECT vtq.create_queue('q'), vtq.send('q', '1')").await;
+
+    assert_eq!(s.count("pg_proc WHERE proname = '_q.claim'").await, 1);
+    assert_eq!(s.read(1).await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_function_that_was_dropped_after_the_snapshot_is_recreated() {
+    let s = Session::with_queue("{}").await;
+    s.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+    s.another().await.run(r#"DROP FUNCTION vtq."_q.read""#).await;
+
+    s.run("SELECT vtq.create_queue('q'); COMMIT").await;
+
+    assert_eq!(s.count("pg_proc WHERE proname = '_q.read'").await, 1);
+}
