@@ -48,7 +48,9 @@ writeFileSync(EVENTS, JSON.stringify(examples.flatMap((event) => event.examples)
 const server = new pg.Client(process.env.DATABASE_URL);
 await server.connect();
 for (let round = 1; round <= Number(values.rounds); round++) {
-  for (const { case: { name, jobs, env: caseEnv, hasPings }, participant, runs } of rows) {
+  // The order alternates, so that no participant always follows the same one.
+  const turns = round % 2 ? rows : rows.toReversed();
+  for (const { case: { name, jobs, env: caseEnv, hasPings }, participant, runs } of turns) {
     const JOBS = Math.ceil(jobs * Number(values.scale) * (caseEnv.BULK ? 1 : (participant.share ?? 1)));
     const measure = caseEnv.BULK ? measureSends : measureWorker;
     const pings = hasPings && round === 1 ? PINGS : 0;

@@ -49,7 +49,8 @@ const server = new pg.Client(process.env.DATABASE_URL);
 await server.connect();
 await server.query('CREATE EXTENSION pg_stat_statements');
 for (let round = 1; round <= Number(values.rounds); round++) {
-  for (const row of rows) {
+  // The order alternates, so that no participant always follows the same one.
+  for (const row of round % 2 ? rows : rows.toReversed()) {
     row.runs.push(await measureFleet(server, row.workload, row.participant, Number(values.seconds)));
     console.error(`round ${round} ${format(row, row.runs.slice(-1))}`);
   }
