@@ -354,6 +354,15 @@ BEGIN
     ) IS NOT TRUE THEN
         RETURN false;
     END IF;
+    -- vtq._advance_low_water finds the queue's writers in these catalogs, which some installations hide.
+    IF NOT (
+        has_table_privilege('pg_catalog.pg_locks'::regclass, 'SELECT')
+        AND has_function_privilege('pg_catalog.pg_lock_status'::regproc, 'EXECUTE')
+        AND has_column_privilege('pg_catalog.pg_database'::regclass, 'oid', 'SELECT')
+        AND has_column_privilege('pg_catalog.pg_database'::regclass, 'datname', 'SELECT')
+    ) THEN
+        RETURN false;
+    END IF;
     RETURN pg_try_advisory_xact_lock(vtq._low_water_lock(queue));
 END;
 $$;

@@ -260,6 +260,39 @@ async fn a_reader_that_may_not_read_the_catalog_gets_a_mark_without_floors() {
 }
 
 #[tokio::test]
+async fn a_reader_that_may_not_list_the_locks_reads_without_writing_a_mark() {
+    const MARKS: &str = "SELECT coalesce(string_agg(id::text, ' '), '') FROM vtq._low_water";
+    for privilege in [
+        "SELECT ON pg_locks",
+        "SELECT ON pg_database",
+        "EXECUTE ON FUNCTION pg_lock_status",
+        "SELECT ON ALL TABLES IN SCHEMA pg_catalog",
+    ] {
+        for has_mark_first in [false, true] {
+            let s = Session::with_queue("{}").await;
+            let role = Role::create(&s, "reader").await;
+            s.run(&format!("SELECT vtq.grant('q', '{}', 'work')", role.name())).await;
+            let holder = add_floors(&s).await;
+            if !has_mark_first {
+                s.run("DELETE FROM vtq._low_water").await;
+            }
+            s.run(SEND_KEYED).await;
+            s.rewrite("_is_fresh_mark", "'1 h'", "'0'").await;
+            let marks: String = s.value(MARKS).await;
+            s.run(&format!("REVOKE {privilege} FROM PUBLIC; SET ROLE {}", role.name())).await;
+
+            assert_eq!(drain(&s, "q").await, "0 0", "{privilege}");
+
+            s.run("RESET ROLE").await;
+            assert_eq!(s.count("vtq.q").await, 0, "{privilege}");
+            assert_eq!(s.value::<String>(MARKS).await, marks, "{privilege}");
+            holder.run("COMMIT").await;
+            role.drop(&s).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_explicit_sweep_restarts_a_stalled_lane_immediately() {
     let s = Session::with_queue("{}").await;
     let _holder = add_floors(&s).await;
