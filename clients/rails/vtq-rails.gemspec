@@ -2,7 +2,7 @@
 
 Gem::Specification.new do |spec|
   spec.name = "vtq-rails"
-  spec.version = "0.7.0"
+  spec.version = "0.8.0"
   spec.summary = "An Active Job adapter for vtq, a job queue inside PostgreSQL"
   spec.authors = ["The vtq authors"]
   spec.licenses = ["MIT", "Apache-2.0"]

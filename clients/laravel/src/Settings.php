@@ -36,7 +36,7 @@ final class Settings
             );
         }
 
-        // Release 0.4.0 accepted any value.
+        // As the manual says, a value that is not a number is ignored.
         $retryAfter = $config['retry_after'] ?? null;
         $this->shortestLease = is_numeric($retryAfter) ? (int) $retryAfter : 0;
         $this->leaseMargin = $seconds;

@@ -1,4 +1,4 @@
-"""Annotations with values, for the tests of payloads. This module must also work with the package of 0.1.0."""
+"""Annotations with values, for the tests of payloads."""
 
 import enum
 import uuid

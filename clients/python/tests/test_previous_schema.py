@@ -1,4 +1,4 @@
-"""An application may be deployed before its migration, so senders must work on the schema of 0.4.0."""
+"""An application may be deployed before its migration, so senders must work on the previous release's schema."""
 
 import psycopg
 import pytest
@@ -9,7 +9,7 @@ import vtq
 
 
 def test_senders_work_before_the_migration(empty_url):
-    restore(empty_url, "format_8.sql.gz")
+    restore(empty_url, "format_13.sql.gz")
     app = vtq.App(empty_url)
 
     @app.job(queue="previous", max_attempts=1)
@@ -29,7 +29,6 @@ def test_senders_work_before_the_migration(empty_url):
         error = pytest.raises(vtq.ResultError, order.result, db, awaited, timeout=0).value
         assert (error.state, error.error_class, error.code) == ("dead", "CartError", "sold_out")
         assert unique == ["sent", "skipped"]
-        with pytest.raises(psycopg.errors.UndefinedFunction, match="older than this package"):
-            order.cancel_all(db, {"n": 1})
         assert order.cancel(db, unique_key="once")
-        assert rows(db, "SELECT msg_id FROM vtq.previous ORDER BY 1") == [(msg_id,) for msg_id in small + large]
+        assert order.cancel_all(db, {"n": 2}) == len(small)
+        assert rows(db, "SELECT msg_id FROM vtq.previous ORDER BY 1") == [(msg_id,) for msg_id in large]

@@ -21,6 +21,7 @@ from vtq._program import find_binary
         ("psycopg2", "format_3.sql.gz", "0.1.0"),
         ("asyncpg", "format_4.sql.gz", "0.2.0"),
         ("psycopg", "format_6.sql.gz", "0.3.0"),
+        ("psycopg", "format_13.sql.gz", "0.7.0"),
     ],
 )
 def test_alembic_upgrades_the_schema(empty_url, tmp_path, driver, dump, release):
@@ -29,7 +30,8 @@ def test_alembic_upgrades_the_schema(empty_url, tmp_path, driver, dump, release)
     [migration] = blocks("upgrading")
     (tmp_path / "db/versions/upgrade_vtq.py").write_text(migration)
     script = subprocess.check_output([find_binary(), "migrate", "--sql", "--from", release])
-    (tmp_path / "db/versions/vtq-0.7.0.sql").write_bytes(script)
+    [script_name] = re.findall(r"vtq-[\d.]+\.sql", migration)
+    (tmp_path / "db/versions" / script_name).write_bytes(script)
     # Without a file, Alembic leaves the logging of this process alone.
     config = Config()
     config.set_main_option("script_location", str(tmp_path / "db"))

@@ -87,7 +87,7 @@ class InstallationTest < ApplicationTest
     assert_includes shell("SOLID_QUEUE_SKIP_RECURRING=true bin/rails db:prepare"), "no schedule was changed"
     assert_includes shell("SOLID_QUEUE_SKIP_RECURRING=false bin/rails db:prepare"), "added the schedule"
 
-    # Release 0.5.0 has generated these lines.
+    # Without config.vtq.skip_recurring, the variable applies only to Solid Queue.
     File.write("#{@root}/config/initializers/vtq.rb", <<~RUBY)
       Rails.application.config.vtq.recurring = "config/recurring.yml"
       ENV["SOLID_QUEUE_SKIP_RECURRING"] = "true"

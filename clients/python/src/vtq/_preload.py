@@ -51,12 +51,7 @@ def engine_variables(arguments: list[str]) -> dict[str, str]:
 
 
 def is_parent() -> bool:
-    """Call it once: it removes the engine's variables, which subprocesses must not see."""
-    if os.environ.pop("VTQ_STAND_IN", None):
-        logger.warning(
-            "--preload needs the vtq program of release 0.5.0, so each handler process imports the application",
-            extra={"event": "preload_unavailable"},
-        )
+    """Call it once: it removes the engine's variable, which subprocesses must not see."""
     return os.environ.pop("VTQ_PRELOAD_PARENT", None) is not None
 
 

@@ -11,7 +11,7 @@ from ._errors import ResultError
 _LAST_ERROR = """CASE WHEN r.state = 'dead' THEN (
     SELECT json_build_array(e -> 'error_class', e -> 'error_code', e -> 'error_message')
     FROM vtq._readable_result AS s, coalesce(
-        nullif(to_jsonb(s) -> 'last_error', 'null'),
+        s.last_error,
         (SELECT to_jsonb(a) FROM vtq.attempts(q.name, r.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
     ) AS e
     WHERE s.queue = q.name AND s.msg_id = r.msg_id

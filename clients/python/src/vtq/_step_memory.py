@@ -14,7 +14,7 @@ class MemoryStore(Store):
         self.steps = steps
 
     def ask(self, ctx: Delivery, request: str) -> Frame:
-        return {"steps": self._answer(json.loads(f"{{{request}}}")), "has_tries": True}
+        return {"steps": self._answer(json.loads(f"{{{request}}}"))}
 
     async def aask(self, ctx: Delivery, request: str) -> Frame:
         return self.ask(ctx, request)

@@ -144,10 +144,14 @@ def log_failure(error: Exception) -> None:
 def worker_manifest(
     app: Registry, manifest: dict[str, Any], *, owns_process: bool = False, pid: int | None = None
 ) -> str:
-    worker: dict[str, object] = {"has_logger": has_output(), "owns_process": owns_process}
-    # Older engines reject the keys that they do not know.
-    optional = {"finds_kinds": app._discover is not None, "renews_credentials": app._renews_credentials, "pid": pid}
-    return to_json({**manifest, "worker": worker | {name: value for name, value in optional.items() if value}})
+    worker = {
+        "has_logger": has_output(),
+        "owns_process": owns_process,
+        "finds_kinds": app._discover is not None,
+        "renews_credentials": app._renews_credentials,
+        "pid": pid,
+    }
+    return to_json({**manifest, "worker": worker})
 
 
 def arguments(app: Registry, options: WorkerOptions) -> list[str]:

@@ -12,7 +12,7 @@ from .._log import logger
 from .._patterns import is_pattern
 from ._backend import Backend, configured
 
-FIRST_REVISION = 23
+FIRST_REVISION = 30
 """The first schema revision of this release."""
 
 
