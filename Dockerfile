@@ -1,5 +1,5 @@
 # A release replaces this stage with its static programs: --build-context build=DIRECTORY/image.
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 ARG TARGETARCH
 WORKDIR /src
 COPY . .

@@ -2,7 +2,8 @@
 # The stage that measures what a fault costs other jobs. Sourced by .ci/run, after stages.sh.
 
 stage_bystanders() {
-    packages base python node chaos
+    packages base python chaos
+    require_node
     build_program
     step 'build the Rust worker' 15m cargo build --locked --features all-tests --example bystander
     step 'jobs of healthy workers beside faults' 30m env VTQ_CLIENTS="$cache/clients" \

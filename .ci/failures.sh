@@ -3,6 +3,7 @@
 
 stage_failures() {
     packages base python failures
+    require_node
     build_program
     step 'build the Rust worker' 15m cargo build --locked --features all-tests --example hooks
     step 'workers against a badly behaved service' 40m env VTQ_CLIENTS="$cache/clients" \

@@ -4,17 +4,17 @@
 arm_target=aarch64-unknown-linux-gnu
 macos_target=aarch64-apple-darwin
 
-# Sets `cross` to the prefix for commands that compile for other machines. conda-forge has both targets for Rust 1.94.
+# install_cross_compiler TARGET  sets `cross` to the prefix for commands that compile for other machines.
 install_cross_compiler() {
-    step 'install Rust for ARM and macOS' "$install_limit" \
-        bash .ci/fetch-conda "$cache" rust-cross {rust,rust-std-"$arm_target",rust-std-"$macos_target"}=1.94
+    command -v rustup >/dev/null || give_up "compiling for $1 needs rustup, which installs that target's standard library"
+    step "install Rust for $1" "$install_limit" rustup target add "$1"
     cross_dir=$(target_dir)/platforms
-    cross=(env PATH="$cache/rust-cross/bin:$PATH" CARGO_TARGET_DIR="$cross_dir")
+    cross=(env CARGO_TARGET_DIR="$cross_dir")
 }
 
 # The C code of ring and mimalloc needs Apple's SDK. A type check links nothing, so `true` replaces the C tools.
 platform_macos() {
-    install_cross_compiler
+    install_cross_compiler "$macos_target"
     step 'type-check the program and the tests for macOS' 30m "${cross[@]}" \
         {CC,CXX,AR}_aarch64_apple_darwin=true CARGO_TARGET_AARCH64_APPLE_DARWIN_RUSTFLAGS='-D warnings' \
         cargo check --locked --target "$macos_target" "${workspace[@]}" --lib --bins --examples --tests --test '*'
@@ -22,7 +22,7 @@ platform_macos() {
 
 # The profile and the flags are those of .ci/release.
 platform_arm() {
-    install_cross_compiler
+    install_cross_compiler "$arm_target"
     step 'build the static program for ARM' 90m "${cross[@]}" CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
         CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS='-C target-feature=+crt-static' \
         cargo build --locked --release --target "$arm_target" -p vtq-cli

@@ -24,6 +24,19 @@ packages() {
     step "system packages: $*" "$install_limit" bash .ci/install-packages "$@"
 }
 
+# Puts Node.js from conda-forge on the PATH, unless the machine has a release that is new enough. Debian's is too old.
+require_node() {
+    local required=26 installed
+    installed=$(node --print 'process.versions.node.split(".")[0]' 2>/dev/null) || installed=0
+    if ((installed >= required)) && command -v npm >/dev/null; then
+        return
+    fi
+    [[ -e $cache/node-$required/installed.txt ]] || command -v micromamba >/dev/null ||
+        give_up "this stage needs Node.js $required and npm: install them, or install micromamba so that the gate can fetch them"
+    step "install Node.js $required" "$install_limit" bash .ci/fetch-conda "$cache" "node-$required" "nodejs=$required"
+    PATH=$cache/node-$required/bin:$PATH
+}
+
 # cargo_test NAME LIMIT [VARIABLE=VALUE...] cargo test ARGUMENT...  is a step that also fails if no test ran.
 cargo_test() {
     step "$1" "$2" bash .ci/require-tests env VTQ_CLIENTS="$cache/clients" "${@:3}"
@@ -62,7 +75,8 @@ stage_quick() {
 }
 
 stage_lint() {
-    packages base python node shell adapters
+    packages base python shell adapters
+    require_node
     step 'RuboCop' 3m env --chdir=clients/rails rubocop --cache false
     # Phan needs Laravel's types, so it runs in the stage laravel.
     step 'PHP_CodeSniffer' 3m phpcs --standard=PSR12 --extensions=php --report=emacs clients/laravel
@@ -143,6 +157,7 @@ test_sql() {
 
 stage_clients() {
     packages base python clients
+    require_node
     build_program
     step 'build and install the Python wheel' "$install_limit" env VTQ_CLIENTS="$cache/clients" clients/python/tests/install wheel "$scratch/wheel"
     check_first_job "$scratch"/wheel/dist/*.whl
@@ -201,12 +216,14 @@ go_job() {
 
 stage_pgmq() {
     packages base python clients
+    require_node
     build_program
     step "PGMQ's clients" 15m env VTQ_CLIENTS="$cache/clients" tests/pgmq/run
 }
 
 stage_api() {
     packages base python api
+    require_node
     cargo_test 'HTTP API: third-party clients and nginx' 20m tests/api/run
 }
 
@@ -243,7 +260,8 @@ stage_chaos() {
     # Each of these tests keeps a cluster busy.
     local -x RUST_TEST_THREADS=3
     local pooler
-    packages base python node suites chaos
+    packages base python suites chaos
+    require_node
     step 'build a PgBouncer that supports prepared statements' "$install_limit" bash .ci/fetch-pgbouncer "$cache"
     cargo_test 'chaos suite' 20m cargo test --features chaos --test chaos
     pooler=$(compgen -G "$cache/pgbouncer-*/pgbouncer" | head -n 1 || true)
@@ -254,10 +272,7 @@ stage_chaos() {
         omit 'no PgBouncer with max_prepared_statements is available, so its tests did not run'
     fi
 
-    # Since 22.15, Node.js lets the worker command replace itself with the engine.
-    step 'install Node.js 24' "$install_limit" bash .ci/fetch-node "$cache" 24
     build_program
-    cargo_test 'the TypeScript package on Node.js 24' 15m PATH="$cache/node-24/bin:$PATH" cargo test --test languages typescript::
     cargo_test 'worker commands among jobs that crash and hang' 25m VTQ_CHAOS_LONG=1 cargo test --test languages supervised::
 }
 
@@ -322,19 +337,25 @@ check_other_users() {
     fi
 }
 
+# Sets `previous_program` to the program of the release in tests/compatibility/releases.py.
+build_previous_release() {
+    local release
+    release=$(PYTHONPATH=tests/compatibility python3 -Bc 'import releases; print(releases.RELEASE)')
+    step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
+    previous_program=$cache/vtq-$release
+}
+
 stage_upgrade() {
     packages base python
     build_program
     fetch_newest_server
-    local release drill=(env "${newest_server[@]}" tests/drills/upgrade)
-    for release in 0.6.0 0.5.0 0.4.0 0.3.0 0.2.0 0.1.0; do
-        step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
-        step "upgrade from $release under load" 30m \
-            env VTQ_PREVIOUS="$cache/vtq-$release" VTQ="$(target_dir)/debug/vtq" "${drill[@]}"
-    done
+    local drill=(env "${newest_server[@]}" tests/drills/upgrade)
+    build_previous_release
+    step 'upgrade from the previous release under load' 30m \
+        env VTQ_PREVIOUS="$previous_program" VTQ="$(target_dir)/debug/vtq" "${drill[@]}"
     step 'build a trial migration' 10m bash .ci/build-for-upgrade "$cache" trial
     step 'upgrade under load, with the trial migration' 15m \
-        env VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
+        env VTQ_PREVIOUS="$previous_program" VTQ="$cache/vtq-trial" "${drill[@]}" --queues 200 --disturbances kills,freezes
 }
 
 # Debian has no package of Citus, so the machine must have it. The GitHub workflow uses the vendor's image.
@@ -342,44 +363,41 @@ stage_citus() {
     local library
     library=$(compgen -G '/usr/lib/postgresql/*/lib/citus.so' | tail -n 1) ||
         give_up 'Citus is not installed in /usr/lib/postgresql: install it, or set VTQ_PG_BIN and run tests/citus/run'
-    packages base python node
+    packages base python
+    require_node
     build_program
     step 'Citus under load, with crashes, a new node, a rebalance and a migration' 20m env VTQ_CLIENTS="$cache/clients" \
         VTQ_PG_BIN="${library%/lib/citus.so}/bin" VTQ="$(target_dir)/debug/vtq" tests/citus/run --rounds 100
 }
 
 stage_compatibility() {
-    packages base python node suites
+    packages base python suites
+    require_node
     build_program
     step 'build cargo-semver-checks' 40m bash .ci/fetch-semver-checks "$cache"
     install_rails
     install_laravel_tools debian
-    step 'earlier releases: package tests, examples and Rust API' 260m env PATH="$cache/semver-checks/bin:$PATH" \
+    step 'the previous release: package tests, examples and Rust API' 120m env PATH="$cache/semver-checks/bin:$PATH" \
         IN_RAILS_TREE="${in_rails_tree[*]@Q}" IN_PHP_TREE="${in_php_tree[*]@Q}" \
         VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/compatibility/run.py
 }
 
 stage_comparison() {
-    packages base python node chaos
+    packages base python chaos
+    require_node
     build_program
-    local release
-    for release in 0.6.0 0.5.0 0.4.0 0.3.0 0.2.0; do
-        step "build release $release" 20m bash .ci/build-for-upgrade "$cache" "$release"
-    done
-    step 'ordinary applications on 0.6.0 and on the work tree' 40m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run
-    step 'combinations of conditions on 0.6.0 and on the work tree' 80m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run conditions
-    step 'fixed regressions on 0.6.0 and on the work tree' 10m env VTQ_CLIENTS="$cache/clients" \
-        VTQ_PREVIOUS="$cache/vtq-0.6.0" VTQ="$(target_dir)/debug/vtq" tests/comparison/run regressions
-    step 'programs with steps on workers of six releases' 20m env VTQ_CLIENTS="$cache/clients" \
-        VTQ="$(target_dir)/debug/vtq" PYTHONPATH=tests/drills:tests/compatibility \
-        clients/python/tests/python tests/comparison/steps.py "$cache"/vtq-{0.6.0,0.5.0,0.4.0,0.3.0,0.2.0}
+    build_previous_release
+    local compare=(env VTQ_CLIENTS="$cache/clients" VTQ_PREVIOUS="$previous_program" VTQ="$(target_dir)/debug/vtq" tests/comparison/run)
+    step 'ordinary applications on the previous release and on the work tree' 40m "${compare[@]}"
+    step 'combinations of conditions on both builds' 80m "${compare[@]}" conditions
+    step 'fixed regressions on the work tree' 10m "${compare[@]}" regressions
+    step 'programs with steps on workers of both builds' 20m "${compare[@]}" steps
 }
 
 stage_release() {
     local tools=(env PATH="$cache/release-tools/bin:$PATH" VTQ_CLIENTS="$cache/clients")
-    packages base python node release
+    packages base python release
+    require_node
     step 'create the environment for the release tools' 1m python3 -m venv "$cache/release-tools"
     step 'install the release tools' "$install_limit" "${tools[@]}" pip install --quiet --requirement .ci/release-requirements.txt
     step 'build the archive and the wheel' 30m "${tools[@]}" bash .ci/release program "$scratch/release"

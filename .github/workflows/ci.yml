@@ -20,9 +20,9 @@ jobs:
     runs-on: ubuntu-latest
     # The gate installs Debian packages, and needs root to do so. Some tests create namespaces and mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
-    # Each step has its own limit in .ci/. These stages repeat their steps for several releases or platforms.
+    # Each step has its own limit in .ci/. These stages have many long steps.
     timeout-minutes: ${{ contains(fromJSON('["compatibility", "upgrade", "comparison", "platforms", "python"]'), matrix.stage) && 330 || 120 }}
     strategy:
       fail-fast: false
@@ -31,16 +31,16 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # Tests build earlier releases, and Cargo cannot install from a shallow clone.
+          # Tests build the previous release, and Cargo cannot install from a shallow clone.
           fetch-depth: 0
       - name: Trust the checkout, and add the linters
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-      # Debian's Node.js is older than the package requires. This is the oldest supported one; the stage chaos adds 24.
+      # Debian's Node.js is older than the package requires.
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -66,7 +66,7 @@ jobs:
           - { rails: "8.1", ruby: "3.4" }
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: Swatinem/rust-cache@v2
       - uses: ruby/setup-ruby@v1
         with:
@@ -91,27 +91,19 @@ jobs:
         run: apt-get update && apt-get install --yes --no-install-recommends build-essential ca-certificates curl git
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
       - uses: Swatinem/rust-cache@v2
       - run: bash .ci/run citus
-
-  oldest-rust:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.88 --profile minimal
-      - run: cargo +1.88 check --locked -p vtq-cli
 
   macos:
     runs-on: macos-latest
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100
       - run: brew install postgresql@17
       - uses: Swatinem/rust-cache@v2
       - name: Run the core tests

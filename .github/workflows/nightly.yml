@@ -15,7 +15,7 @@ jobs:
   models:
     runs-on: ubuntu-latest
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init
     timeout-minutes: 180
     steps:

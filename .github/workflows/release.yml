@@ -34,7 +34,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: actions/setup-python@v7
         with:
           python-version: "3.14"
@@ -72,7 +72,7 @@ jobs:
           python-version: "3.14"
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
       - uses: ruby/setup-ruby@v1
         with:
           ruby-version: "3.4"
@@ -95,10 +95,10 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/download-artifact@v8
         with:
           name: release
@@ -211,7 +211,7 @@ jobs:
           path: dist
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
       - run: clients/typescript/scripts/publish dist
 
   rubygems:
@@ -264,7 +264,7 @@ jobs:
       id-token: write
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: dtolnay/rust-toolchain@1.100
       - uses: rust-lang/crates-io-auth-action@v1
         id: auth
       - run: cargo publish --locked -p vtq-connect -p vtq -p vtq-dev -p vtq-web -p vtq-cli

@@ -7,7 +7,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 
@@ -49,9 +49,7 @@ def kill(fleet: Fleet, seconds: float, max_attempts: int = 5) -> None:
 def kill_twice(fleet: Fleet, seconds: float) -> None:
     fleet.kill(start_victim(fleet))
     heir = fleet.start_worker()
-    # Release 0.4.0 starts these jobs one after the other.
-    with suppress(Unfinished):
-        until("the jobs to start again", lambda: len(fleet.starts()) == 2 * SLOTS, limit=2 * LEASE)
+    until("the jobs to start again", lambda: len(fleet.starts()) == 2 * SLOTS, limit=2 * LEASE)
     fleet.start_bystanders()
     fleet.kill(heir)
     sleep(seconds)

@@ -1,4 +1,4 @@
-"""Runs a worker under combinations of conditions, on the latest release and on the work tree, and fails if that is worse.
+"""Runs a worker under combinations of conditions, on the previous release and on the work tree, and fails if that is worse.
 
 VTQ_PREVIOUS is the program of that release, and VTQ is that of the work tree (default: target/debug/vtq).
 """

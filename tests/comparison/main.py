@@ -1,4 +1,4 @@
-"""Runs ordinary applications through faults, on the latest release and on the work tree, and fails if the work tree is worse.
+"""Runs ordinary applications through faults, on the previous release and on the work tree, and fails if the work tree is worse.
 
 VTQ_PREVIOUS is the program of that release, and VTQ is that of the work tree (default: target/debug/vtq).
 Each runs with its own packages.
@@ -22,11 +22,11 @@ import releases
 import stage
 import table
 from applications import APPLICATIONS, Application, Build
+from releases import RELEASE
 from scenarios import SCENARIOS, play
 from trial import Trial, Unfinished, interrupted
 from verdict import Counts, failures, regressions
 
-RELEASE = next(iter(releases.RELEASES))
 # Processes race for ports and jobs, so a case is worse only if each of this many trials is worse than each of the release's.
 ROUNDS = 3
 
@@ -125,7 +125,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     directory = Path(tempfile.mkdtemp(prefix="vtq-comparison-"))
     source = directory / "source"
-    releases.extract(RELEASE, source)
+    releases.extract(source)
     previous = Build("previous", Path(os.environ["VTQ_PREVIOUS"]).resolve(), source, directory / "previous")
     current = Build("current", Path(stage.VTQ).resolve(), releases.ROOT, directory / "current")
     with stage.database() as server:

@@ -1,11 +1,10 @@
-"""Runs programs that meet a fault at one precise moment, and fails if the work tree does more harm than the latest release.
+"""Runs programs that meet a fault at one precise moment, and fails if that does any harm.
 
-VTQ_PREVIOUS is the program of that release, and VTQ is that of the work tree (default: target/debug/vtq).
+VTQ is the program to test (default: target/debug/vtq).
 """
 
 import argparse
 import json
-import os
 import shlex
 import signal
 import subprocess
@@ -95,25 +94,18 @@ CASES = {
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/comparison/run regressions", description=__doc__)
     parser.parse_args()
-    if "VTQ_PREVIOUS" not in os.environ:
-        parser.error("set VTQ_PREVIOUS")
     # The server must also stop when the gate ends this program.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    programs = {"previous": os.environ["VTQ_PREVIOUS"], "current": str(stage.VTQ)}
     has_failed = False
     with stage.database() as server:
         proxy = DelayingProxy(server, ROUND_TRIP)
-        print("Each count is release/work tree.")
         for number, (name, case) in enumerate(CASES.items()):
-            harm = []
-            for build, program in programs.items():
-                database = f"{build}_{number}"
-                server.new_database(database, program)
-                with psycopg.connect(server.url(database), autocommit=True) as db:
-                    harm.append(case(Build(program, db, server.url(database), proxy.url(database))))
-            previous, current = harm
-            print(f"{name}: {previous}/{current}" + (", FAILED" if current > previous else ""))
-            has_failed |= current > previous
+            database = f"case_{number}"
+            server.new_database(database)
+            with psycopg.connect(server.url(database), autocommit=True) as db:
+                harm = case(Build(str(stage.VTQ), db, server.url(database), proxy.url(database)))
+            print(f"{name}: {harm}" + (", FAILED" if harm else ""))
+            has_failed |= harm > 0
     return int(has_failed)
 
 

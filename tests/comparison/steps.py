@@ -1,9 +1,9 @@
-"""Runs the cases of tests/steps/released.json on the packages of earlier releases.
+"""Runs the cases of tests/steps/released.json on the previous release's workers, alone and in turns with the work tree's.
 
-Usage: steps.py DIRECTORY/vtq-RELEASE... It runs each fleet that needs only these releases' programs.
-VTQ is the program of the work tree.
+VTQ_PREVIOUS is the program of that release, and VTQ is that of the work tree (default: target/debug/vtq).
 """
 
+import argparse
 import itertools
 import json
 import os
@@ -35,30 +35,10 @@ FROM vtq.results('conformance', ARRAY[%s::bigint]) AS r LEFT JOIN vtq.conformanc
 """
 MAX_TURNS = 20
 # The builds whose workers take turns on one queue.
-FLEETS = [
-    ["0.6.0"],
-    ["0.6.0", "current"],
-    ["current", "0.6.0"],
-    ["0.5.0"],
-    ["0.5.0", "current"],
-    ["current", "0.5.0"],
-    ["0.4.0"],
-    ["0.4.0", "current"],
-    ["current", "0.4.0"],
-    ["0.3.0", "current"],
-    ["current", "0.3.0"],
-    ["current", "0.2.0", "0.4.0", "0.3.0"],
-    ["0.4.0", "0.2.0", "current", "0.3.0"],
-    ["0.2.0", "current", "0.3.0", "0.4.0"],
-    ["0.5.0", "0.2.0", "current", "0.3.0", "0.4.0"],
-    ["0.6.0", "0.2.0", "current", "0.3.0", "0.5.0", "0.4.0"],
-]
+FLEETS = [["previous"], ["previous", "current"], ["current", "previous"]]
 
 
-def install(name: str, program: str, directory: Path) -> Build:
-    tree = directory / f"source-{name}" if name in releases.RELEASES else releases.ROOT
-    if name in releases.RELEASES:
-        releases.extract(name, tree)
+def install(name: str, program: str, tree: Path, directory: Path) -> Build:
     build = Build(name, Path(program).resolve(), tree, directory / name)
     build.install_package()
     for interpreter in INTERPRETERS:
@@ -105,26 +85,28 @@ def differences(builds: list[Build], language: str, directory: Path) -> list[str
         for case, log, msg_id in zip(CASES, logs, ids, strict=True):
             trace, error = db.execute(ENDING, [msg_id]).fetchone()
             calls = {name: log.read_text().splitlines().count(name) for name in case["calls"]}
-            # Release 0.2.0 saves no failure, so its handlers can take other branches.
-            is_exact = all(build.name != "0.2.0" for build in builds)
-            if error != case.get("error") or is_exact and (trace, calls) != (case.get("trace"), case["calls"]):
+            if (error, trace, calls) != (case.get("error"), case.get("trace"), case["calls"]):
                 found.append(f"{case['name']}: {trace or error}, {calls}")
     return found
 
 
 def main() -> int:
-    programs = {Path(program).name.removeprefix("vtq-"): program for program in sys.argv[1:]}
-    if not programs or not programs.keys() <= set().union(*FLEETS):
-        raise SystemExit(__doc__)
-    programs["current"] = stage.VTQ
-    fleets = [fleet for fleet in FLEETS if programs.keys() >= set(fleet)]
+    parser = argparse.ArgumentParser(prog="tests/comparison/run steps", description=__doc__)
+    parser.parse_args()
+    if "VTQ_PREVIOUS" not in os.environ:
+        parser.error(f"set VTQ_PREVIOUS to the program of {releases.RELEASE}")
     has_failed = False
     with tempfile.TemporaryDirectory() as folder, stage.database() as server:
-        installed = {name: install(name, program, Path(folder)) for name, program in programs.items()}
-        for number, (fleet, language) in enumerate(itertools.product(fleets, WORKERS)):
+        directory = Path(folder)
+        releases.extract(directory / "source")
+        installed = {
+            "previous": install("previous", os.environ["VTQ_PREVIOUS"], directory / "source", directory),
+            "current": install("current", stage.VTQ, releases.ROOT, directory),
+        }
+        for number, (fleet, language) in enumerate(itertools.product(FLEETS, WORKERS)):
             builds = [installed[name] for name in fleet]
             server.new_database(f"fleet_{number}", installed["current" if "current" in fleet else fleet[0]].program)
-            found = differences(builds, language, Path(folder))
+            found = differences(builds, language, directory)
             print(f"{language} on {', '.join(fleet)}:", *found or ["ok"], sep="\n  ")
             has_failed |= bool(found)
     return int(has_failed)

@@ -21,7 +21,6 @@ class Difference:
     """An entry of the list."""
 
     reason: str
-    releases: list[str]
     language: str
     failures: list[str]
     output: str
@@ -32,9 +31,9 @@ def load() -> list[Difference]:
     return [Difference(**entry) for entry in tomllib.loads(LIST.read_text()).get("difference", [])]
 
 
-def problems(differences: list[Difference], release: str, language: str, report: Report) -> list[str]:
+def problems(differences: list[Difference], language: str, report: Report) -> list[str]:
     """Describes each failure that is not listed, and each listed one that did not occur."""
-    applicable = [one for one in differences if release in one.releases and one.language == language]
+    applicable = [one for one in differences if one.language == language]
     listed = {name: one.output for one in applicable for name in one.failures}
     found = [] if report.passed else ["nothing passed"]
     for name, output in report.failures.items():
@@ -46,4 +45,4 @@ def problems(differences: list[Difference], release: str, language: str, report:
     found += [
         f"no longer fails, so remove it from {LIST.name}: {name}" for name in certain if name not in report.failures
     ]
-    return [f"{release} {language}: {problem}" for problem in found]
+    return [f"{language}: {problem}" for problem in found]

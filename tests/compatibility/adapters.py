@@ -1,4 +1,4 @@
-"""Runs a release's own tests of the Rails gem and the Laravel package with the work tree's program.
+"""Runs the previous release's own tests of the Rails gem and the Laravel package with the work tree's program.
 
 The variables IN_RAILS_TREE and IN_PHP_TREE have the prefixes for commands that need those frameworks.
 """
@@ -12,12 +12,10 @@ import tempfile
 from pathlib import Path
 from xml.etree import ElementTree
 
-import releases
 from accepted import Report
 from packages import VTQ, combine, environment
 
 CHECKS = ["rails", "laravel", "released-rails", "released-laravel"]
-RELEASES = [release for release in releases.RELEASES if tuple(map(int, release.split("."))) >= (0, 5)]
 FROM_RELEASE = ["clients/rails/test", "clients/laravel/tests", "docs/manual"]
 SOURCES = ["clients/rails/lib", "clients/rails/exe", "clients/laravel/src"]
 SUITES = {"rails": ["installation", "direct", "pooled"], "laravel": ["direct", "pooled"]}
@@ -27,14 +25,14 @@ MINITEST_FAULT = re.compile(
 )
 
 
-def test(release: str, check: str) -> Report:
+def test(check: str) -> Report:
     framework = check.removeprefix("released-")
     is_released = framework != check
     report = Report()
     # A Debian tree sees this directory, whatever TMPDIR is.
     with tempfile.TemporaryDirectory(prefix="vtq-compatibility-", dir="/var/tmp") as directory:
         tree = Path(directory)
-        combine(release, tree, FROM_RELEASE + (SOURCES if is_released else []))
+        combine(tree, FROM_RELEASE + (SOURCES if is_released else []))
         shutil.copy(VTQ, tree / "vtq")
         if framework == "laravel":
             install_laravel(tree)

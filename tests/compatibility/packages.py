@@ -1,4 +1,4 @@
-"""Runs a release's own package tests against the work tree's packages and program.
+"""Runs the previous release's own package tests against the work tree's packages and program.
 
 Those tests also run the release's examples, and the code in its README and manual.
 The release's worker tests also run with its own packages, and the work tree's program.
@@ -27,7 +27,7 @@ LANGUAGES = {
     "typescript": (
         "test/*.test.js",
         (
-            "scripts/node --import={here}/timeout.mjs --test --test-reporter=spec --test-reporter-destination=stdout"
+            "scripts/node --test --test-timeout=180000 --test-reporter=spec --test-reporter-destination=stdout"
             " --test-reporter=junit --test-reporter-destination={junit}"
         ),
     ),
@@ -67,19 +67,19 @@ def environment(**variables: str) -> dict[str, str]:
     return inherited | {"VTQ_BINARY": str(VTQ), "VTQ_CLIENTS": str(CACHE)} | variables
 
 
-def test(release: str, language: str, url: str) -> Report:
+def test(language: str, url: str) -> Report:
     """Tests the work tree's package."""
     with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree:
-        combine(release, Path(tree), FROM_RELEASE)
+        combine(Path(tree), FROM_RELEASE)
         package = Path(tree, "clients", language)
         return run_all(language, package, url, package.glob(LANGUAGES[language][0]))
 
 
-def test_released(release: str, language: str, url: str) -> Report:
+def test_released(language: str, url: str) -> Report:
     """Tests the release's package. It uses the work tree's dependencies, which are already installed."""
     with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree:
-        # The releases compile their TypeScript in different ways.
-        combine(release, Path(tree), [*FROM_RELEASE, f"clients/{language}/src", "clients/typescript/scripts"])
+        # The release's scripts know how to compile its TypeScript.
+        combine(Path(tree), [*FROM_RELEASE, f"clients/{language}/src", "clients/typescript/scripts"])
         package = Path(tree, "clients", language)
         files = [file for file in package.glob(LANGUAGES[language][0]) if ENGINE_TOPICS.match(file.name)]
         return run_all(language, package, url, files)
@@ -95,16 +95,16 @@ def run_all(language: str, package: Path, url: str, files: Iterable[Path]) -> Re
     return Report(sum(report.passed for report in reports), failures)
 
 
-def combine(release: str, tree: Path, paths: list[str]) -> None:
-    """Copies the work tree, and replaces its examples and these paths with those of a release."""
+def combine(tree: Path, paths: list[str]) -> None:
+    """Copies the work tree, and replaces its examples and these paths with those of the release."""
     copy(tree, ".")
-    # The differential tests read an earlier release from the history.
+    # The release's tests may read the repository's history.
     (tree / ".git").write_bytes(b"gitdir: " + git("rev-parse", "--absolute-git-dir"))
-    examples = git("ls-tree", "-d", "--name-only", commit(release), "examples/").decode().split()
+    examples = git("ls-tree", "-d", "--name-only", commit(), "examples/").decode().split()
     for path in paths + examples:
         if (tree / path).is_dir():
             shutil.rmtree(tree / path)
-    extract(release, tree, *paths, *examples)
+    extract(tree, *paths, *examples)
     copy(tree, *FROM_WORK_TREE)
 
 
@@ -118,7 +118,7 @@ def copy(tree: Path, *paths: str) -> None:
 def run(command: list[str], package: Path, url: str, file: Path) -> Report:
     """Runs one file of tests. A skipped test counts as a failure, because it shows nothing."""
     with tempfile.NamedTemporaryFile(suffix=".xml") as junit:
-        words = [word.format(junit=junit.name, here=Path(__file__).resolve().parent) for word in command]
+        words = [word.format(junit=junit.name) for word in command]
         words.append(str(file.relative_to(package)))
         process = subprocess.run(
             words, check=False, cwd=package, env=environment(DATABASE_URL=url), capture_output=True, text=True

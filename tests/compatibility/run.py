@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that programs written for earlier releases work with the work tree.
+"""Checks that programs written for the previous release work with the work tree.
 
 It fails for a difference that accepted.toml does not list, and for a listed one that no longer occurs.
 VTQ is the program to test (default: target/debug/vtq). Downloads and builds are kept in the directory VTQ_CLIENTS.
@@ -17,50 +17,41 @@ import accepted
 import adapters
 import packages
 import rust
-from releases import RELEASES
+from releases import RELEASE
 
 PACKAGE_CHECKS = [*packages.LANGUAGES, *(f"released-{language}" for language in packages.LANGUAGES)]
+CHECKS = [*PACKAGE_CHECKS, *adapters.CHECKS, "rust"]
 
 
-def check(release: str, language: str, url: str) -> accepted.Report:
+def check(language: str, url: str) -> accepted.Report:
     if language == "rust":
-        return rust.compare(release)
+        return rust.compare()
     if language in adapters.CHECKS:
-        return adapters.test(release, language)
+        return adapters.test(language)
     if language in packages.LANGUAGES:
-        return packages.test(release, language, url)
-    return packages.test_released(release, language.removeprefix("released-"), url)
+        return packages.test(language, url)
+    return packages.test_released(language.removeprefix("released-"), url)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", choices=RELEASES, help="default: each of them")
-    languages = [*PACKAGE_CHECKS, *adapters.CHECKS, "rust"]
-    parser.add_argument("--language", nargs="+", choices=languages, help="default: each of them")
-    arguments = parser.parse_args()
-    checks = [(release, language) for release in RELEASES for language in PACKAGE_CHECKS]
-    checks += [(release, language) for release in adapters.RELEASES for language in adapters.CHECKS]
-    # The crates of each release were compared with those of the one before it.
-    checks.append((next(iter(RELEASES)), "rust"))
-    checks = [(r, lang) for r, lang in checks if arguments.release in (None, r)]
-    checks = [(r, lang) for r, lang in checks if not arguments.language or lang in arguments.language]
-    if not checks:
-        parser.error(f"release {arguments.release} has no such check: see the table in tests/README.md")
+    parser.add_argument("--language", nargs="+", choices=CHECKS, default=CHECKS, help="default: each of them")
+    checks = parser.parse_args().language
 
     differences = accepted.load()
     has_problems = False
     with contextlib.ExitStack() as stack:
-        needs_server = any(language in PACKAGE_CHECKS for _, language in checks)
+        needs_server = any(language in PACKAGE_CHECKS for language in checks)
         url = stack.enter_context(packages.server()) if needs_server else ""
-        for release, language in checks:
+        for language in checks:
             started = time.monotonic()
-            report = check(release, language, url)
-            found = accepted.problems(differences, release, language, report)
+            report = check(language, url)
+            found = accepted.problems(differences, language, report)
             has_problems |= bool(found)
             for problem in found:
                 print(problem, end="\n\n")
             print(
-                f"{release} {language}: {report.passed} passed, {len(report.failures)} failed,",
+                f"{RELEASE} {language}: {report.passed} passed, {len(report.failures)} failed,",
                 f"{len(found)} problems, {time.monotonic() - started:.0f} s",
                 flush=True,
             )

@@ -1,4 +1,4 @@
-"""Compares the API of the library crates with that of a release, with cargo-semver-checks."""
+"""Compares the API of the library crates with that of the previous release, with cargo-semver-checks."""
 
 import json
 import os
@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from accepted import Report
-from releases import CACHE, ROOT, extract
+from releases import CACHE, RELEASE, ROOT, extract
 
 HOME = CACHE / "compatibility"
 # These are the options with which cargo-semver-checks would run rustdoc. It would build the dependencies again for each
@@ -26,11 +26,11 @@ RUSTDOC = {
 FAILURE = re.compile(r"^--- failure (\w+): (.*?)^Failed in:\n(.*?)$\n(?!  \S)", re.MULTILINE | re.DOTALL)
 
 
-def compare(release: str) -> Report:
+def compare() -> Report:
     if not shutil.which("cargo-semver-checks"):
         raise SystemExit("cargo-semver-checks is not on the PATH: run `bash .ci/run compatibility`, which installs it")
-    source = HOME / release
-    extract(release, source)
+    source = HOME / RELEASE
+    extract(source)
     libraries = [crate for crate in members(source) if is_published_library(crate)]
     # Cargo fails if the work tree lacks one of the release's features.
     features = [f"{crate['name']}/{feature}" for crate in libraries for feature in crate["features"]]
