@@ -1,4 +1,4 @@
-// The jobs of an order service. place-orders.ts enqueues them, and `npx vtq-postgres start jobs.js` runs them.
+// The jobs of an order service. place-orders.ts enqueues them, and `npx vtq-postgres start jobs.ts` runs them.
 import { App, PermanentError } from 'vtq-postgres';
 
 export interface Order {

@@ -1,5 +1,5 @@
 import pg from 'pg';
-import { app, charge, type Order } from './jobs.js';
+import { app, charge, type Order } from './jobs.ts';
 
 await app.migrate();
 const db = new pg.Client(process.env.DATABASE_URL);

@@ -116,7 +116,7 @@ export class App {
   async migrate(options: MigrateOptions = {}): Promise<void> {
     const { database, manifest } = await this[APPLICATION]();
     const jobs = this.#definitions().flatMap((job) => job.describeDefaults());
-    await migrate(database, stringify({ ...manifest, ...(jobs.length > 0 && { jobs }) }, 'the option', true), checkOptions('migrate', options, ['timeout']));
+    await migrate(database, stringify({ ...manifest, jobs }, 'the option', true), checkOptions('migrate', options, ['timeout']));
   }
 
   /** Runs a worker in this process until SIGTERM or SIGINT. Rejects with `EngineError` unless it stops cleanly. */
@@ -157,7 +157,6 @@ export class App {
       schedules.set(schedule.name, schedule);
     }
     const subscriptions = jobs.flatMap((job) => job.describeSubscriptions());
-    const manifest = { protocol: PROTOCOL, queues, schedules: [...schedules.values()] };
-    return { ...manifest, ...(subscriptions.length > 0 && { subscriptions }) };
+    return { protocol: PROTOCOL, queues, schedules: [...schedules.values()], subscriptions };
   }
 }

@@ -1,7 +1,6 @@
 #!/usr/bin/env node
 // The command `vtq-postgres`.
 
-import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -44,7 +43,7 @@ class UsageError extends Error {}
 
 interface LoadedApp {
   migrate(options: MigrateOptions): Promise<void>;
-  [APPLICATION]?(): Promise<Application>;
+  [APPLICATION](): Promise<Application>;
   [TAKE_PART](part: Part): Promise<void>;
 }
 
@@ -108,11 +107,11 @@ async function load(path: string, { needsJobs = true } = {}): Promise<LoadedApp>
   const candidates: unknown[] = [module[name ?? 'app'], module.default?.[name ?? 'app'], name === undefined && module.default];
   const exported = candidates.find(isApp) ?? candidates.find(isDeferred);
   if (!exported) throw new UsageError(`${file} exports no App named ${name ?? 'app'}`);
-  const app: unknown = await settled(typeof exported === 'function' ? exported() : exported, `the export ${name ?? 'app'} of ${file}`);
+  const app = await settled(typeof exported === 'function' ? exported() : exported, `the export ${name ?? 'app'} of ${file}`);
   if (!isApp(app)) throw new UsageError(`the export ${name ?? 'app'} of ${file} has produced ${inspect(app, { depth: 0 })}: it must produce an App`);
-  const application = await app[APPLICATION]?.();
+  const application = await app[APPLICATION]();
   // An app can configure the queues of a worker in another language.
-  if (application?.jobs.size === 0 && (needsJobs || application.manifest.queues.length === 0)) {
+  if (application.jobs.size === 0 && (needsJobs || application.manifest.queues.length === 0)) {
     throw new UsageError(`the App in ${file} has no job: that file must import every module that calls app.job or app.handle`);
   }
   return app;
@@ -120,19 +119,20 @@ async function load(path: string, { needsJobs = true } = {}): Promise<LoadedApp>
 
 /** Awaits a value. Without this check, Node.js would exit with 0 when nothing is left that could settle it. */
 async function settled(value: unknown, what: string): Promise<unknown> {
-  const idle = new AbortController();
-  const never = once(process, 'beforeExit', { signal: idle.signal }).then(() => {
-    throw new UsageError(`${what} is a promise that never settles: it must produce an App`);
-  });
+  const never = Promise.withResolvers<never>();
+  const onIdle = (): void => {
+    never.reject(new UsageError(`${what} is a promise that never settles: it must produce an App`));
+  };
+  process.once('beforeExit', onIdle);
   try {
-    return await Promise.race([value, never]);
+    return await Promise.race([value, never.promise]);
   } finally {
-    idle.abort();
+    process.off('beforeExit', onIdle);
   }
 }
 
 function isApp(value: unknown): value is LoadedApp {
-  return TAKE_PART in Object(value);
+  return TAKE_PART in (Object(value) as object);
 }
 
 /** An Express application is also a function named `app`, but it has parameters. */

@@ -56,7 +56,7 @@ export async function query<Row>(connection: Connection, sql: string, values: Va
   }
   const found = new Set([result]);
   for (const item of found) {
-    const value: unknown = Buffer.isBuffer(item) ? item.toString() : item;
+    const value = Buffer.isBuffer(item) ? item.toString() : item;
     if (typeof value === 'string' && value.startsWith(MARKER)) return JSON.parse(value.slice(MARKER.length)) as Row[];
     if (typeof value !== 'object' || value === null) continue;
     for (const child of value instanceof Map ? value.values() : Object.values(value)) found.add(child);
@@ -132,9 +132,16 @@ function onKnex(db: Knex): Executor {
   };
 }
 
+interface DriverError {
+  code?: unknown;
+  message?: unknown;
+  cause?: DriverError;
+  original?: DriverError;
+}
+
 /** Returns the codes of a driver's error, one of which may be its SQLSTATE. */
 export function sqlStatesOf(error: unknown): string[] {
-  const { code, cause, original, message } = Object(error) as Record<'code' | 'cause' | 'original' | 'message', { code?: unknown } | undefined>;
+  const { code, cause, original, message } = Object(error) as DriverError;
   // Drizzle and Sequelize wrap the driver's error, and Prisma quotes the SQLSTATE in its message.
   const quoted = typeof message === 'string' ? /Code: `(\w{5})`/.exec(message)?.[1] : undefined;
   return [code, cause?.code, original?.code, quoted].filter((each) => typeof each === 'string');
@@ -152,6 +159,6 @@ function explainMissingSchema(error: unknown): void {
   Reflect.set(error as object, 'message', explained);
   // Node.js prints the stack, which usually has its own copy of the message.
   const value = stack?.includes(message) ? stack.replace(message, () => explained) : `${explained}\n${stack ?? ''}`;
-  // On Node.js 24, the stack of an error from postgres.js is read-only.
+  // The stack of an error from postgres.js is read-only.
   Reflect.defineProperty(error as object, 'stack', { value, writable: true });
 }

@@ -15,8 +15,8 @@ export interface BatchSummary {
   isCancelled: boolean;
 }
 
-/** The members that release 0.1.0 lacked. New members belong here too. */
-interface LaterMembers extends StepMethods {
+/** The members that a test's hand-written context may omit. New members belong here, so that such a test still compiles. */
+interface OmittableMembers extends StepMethods {
   /** Whether a sleep, a wait or a step's backoff has suspended the job. It will then run again, whatever the handler returns or throws. */
   readonly isSuspended: boolean;
   /** Inside the function of a step with `attempts`, the number of its try, from 1. */
@@ -33,7 +33,7 @@ type Omittable<Members, Optional = Partial<Members>> = {
 };
 
 /** Describes one attempt of a job. A worker provides every member. */
-export interface Context extends Omittable<LaterMembers> {
+export interface Context extends Omittable<OmittableMembers> {
   readonly queue: string;
   readonly kind: string;
   readonly msgId: string;

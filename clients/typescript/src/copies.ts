@@ -6,7 +6,7 @@ export function shareClass(name: string, shared: abstract new (...args: never[])
   Object.defineProperty(shared.prototype, mark, { value: true });
   Object.defineProperty(shared, Symbol.hasInstance, {
     value(this: unknown, value: unknown): boolean {
-      return this === shared ? mark in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
+      return this === shared ? mark in (Object(value) as object) : Function.prototype[Symbol.hasInstance].call(this, value);
     },
   });
 }

@@ -86,7 +86,7 @@ export class Dispatcher {
   #handle(frame: Frame): void {
     switch (frame.type) {
       case 'job': {
-        // On Node.js 20, `AsyncLocalStorage.enterWith` would otherwise change the context of the socket.
+        // Each job has its own scope, so that a handler's `AsyncLocalStorage.enterWith` affects no other job.
         const run = { ctx: new Attempt(frame, this.#channel.send, this.#requests), scope: new AsyncResource('vtq.job') };
         this.#runs.set(frame.id, run);
         this.#slots.add(frame, () => {

@@ -54,10 +54,15 @@ export function startProgram(path: string, args: string[], options: SpawnOptions
       resolve({ code, signal });
     });
     child.on('error', (cause) => {
-      reject(new EngineError(`could not start ${path} (${cause.message}): ${explainFailedStart(path, cause)}`, { cause }));
+      reject(failedStart(path, cause));
     });
   });
   return { child, exit: exit.finally(files.remove) };
+}
+
+/** Returns the error for a program that the operating system has not started. */
+export function failedStart(path: string, cause: NodeJS.ErrnoException): EngineError {
+  return new EngineError(`could not start ${path} (${cause.message}): ${explainFailedStart(path, cause)}`, { cause });
 }
 
 /** The engine reads certificates from files, again for each connection. Only this user can read them. */

@@ -11,7 +11,7 @@ const TAG = /^vtq:(permanent|retry|defer)(?::([\d.e+-]+))?$/;
 const TAG_IN_STACK = /^[\w$]+ \[([^\]\n]+)\]/;
 
 /**
- * `instanceof` fails for an older copy of this package, and for an error from another thread or process. So the request
+ * `instanceof` fails for another copy of this package, and for an error from another thread or process. So the request
  * is a property, which JSON preserves, and is in the stack's first line, which `structuredClone` preserves.
  */
 function tag(error: Error, { outcome, seconds }: Request): void {

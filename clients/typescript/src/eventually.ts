@@ -16,7 +16,7 @@ export function mapInOrder<Item, Result>(items: readonly Item[], convert: (item:
       results.push(result);
       continue;
     }
-    return result.then(async (first: Result) => {
+    return result.then(async (first) => {
       results.push(first);
       for (const other of items.slice(results.length)) results.push(await convert(other));
       return results;

@@ -24,8 +24,8 @@ export interface Part {
   role: 'describe' | 'serve';
   fd: number;
   options: WorkerOptions;
-  /** What the command has observed since before the module was loaded. An older copy of the command omits it. */
-  addresses?: {
+  /** What the command has observed since before the module was loaded. */
+  addresses: {
     connect(sendNow: (line: string) => void): string[];
     ofError(error: unknown): string | undefined;
   };
@@ -36,12 +36,11 @@ export interface Description {
   binary: string;
   args: string[];
   env: NodeJS.ProcessEnv;
-  certificates?: Certificates;
+  certificates: Certificates;
 }
 
 /** How long open handles, such as an error tracker's last request, may delay the exit. */
 const EXIT_MS = 750;
-const DEFAULT_GRACE_MS = 10_000;
 const KILL_MARGIN_MS = 250;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
@@ -68,13 +67,13 @@ export async function takePart(app: Application, { role, fd, options, addresses 
   });
   const sendNow = channel.sendNow.bind(channel);
   // With one write, the engine knows the addresses before it sends a job.
-  sendNow([workerManifest(app), ...(addresses?.connect(sendNow) ?? [])].join('\n'));
-  reportFatalError(sendNow, (error) => addresses?.ofError(error));
+  sendNow([workerManifest(app), ...addresses.connect(sendNow)].join('\n'));
+  reportFatalError(sendNow, (error) => addresses.ofError(error));
 }
 
 async function shutDown({ reporter, stopping }: Dispatcher, listeners: TerminationListeners): Promise<void> {
   // The engine kills the process after the grace period, which would skip its `exit` listeners.
-  const deadline = performance.now() + (stopping?.grace_ms ?? DEFAULT_GRACE_MS) - KILL_MARGIN_MS;
+  const deadline = performance.now() + (stopping?.grace_ms ?? 0) - KILL_MARGIN_MS;
   await reporter.shutDown();
   await reporter.flush();
   // The listeners come last, because they often exit the process.

@@ -98,7 +98,7 @@ export class Reporter {
     this.#sentry = sentry;
   }
 
-  log({ level, event, text, fields, time }: Omit<LogFrame, 'type' | 'id'>): void {
+  log({ level, event, text, fields, time }: Omit<LogFrame, 'type' | 'id' | 'time'> & { time?: string }): void {
     // A line about a crash arrives only when the next process has started. Loggers set the key `time` themselves.
     const occurred = time === undefined ? {} : { occurred_at: time };
     try {

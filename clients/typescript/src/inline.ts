@@ -49,7 +49,7 @@ const STEP = 'SELECT vtq.inline_step($1::text::jsonb, $2::text::jsonb) AS reply'
  */
 export async function runJobs(connection: Connection, app: App, options: RunJobsOptions = {}): Promise<Summary> {
   executorOf(connection);
-  if (!(APPLICATION in Object(app))) throw new TypeError('the second argument of runJobs must be an App');
+  if (!(APPLICATION in (Object(app) as object))) throw new TypeError('the second argument of runJobs must be an App');
   const { queues, skipDelays = false, limit = 1000 } = checkOptions('runJobs', options, ['queues', 'skipDelays', 'limit']);
   if (!Number.isInteger(limit) || limit < 1) throw new TypeError(`limit is ${inspect(limit)}: it must be a positive integer`);
   const { jobs, hooks } = await app[APPLICATION]();

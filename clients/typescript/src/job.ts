@@ -212,7 +212,7 @@ export class Definition implements Job {
     // A forgotten connection would otherwise be reported as an invalid payload.
     executorOf(connection);
     // A string is iterable, and would become one job per character.
-    if (typeof payloads === 'string' || !(Symbol.iterator in Object(payloads))) {
+    if (typeof payloads === 'string' || !(Symbol.iterator in (Object(payloads) as object))) {
       throw new TypeError('enqueueBatch takes an array or another iterable of payloads: use enqueue for one payload');
     }
     return whenReady(connection, this.encode(this.snapshot(payloads, options), ambientHeaders()), (run, encoded) => send(run, [encoded]));

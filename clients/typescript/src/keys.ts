@@ -17,9 +17,9 @@ export function keysOf(options: Pick<SendOptions, KeyOption>, payload: unknown, 
   const keys: Keys = {};
   for (const name of KEY_OPTIONS) {
     const option = options[name];
-    const key: unknown = (typeof option === 'function' ? option(payload) : option) ?? undefined;
+    const key: unknown = typeof option === 'function' ? option(payload) : option;
     if (typeof key === 'string') keys[name] = key;
-    else if (key !== undefined) throw new TypeError(`${name} is ${inspect(key)}: it must be a string`);
+    else if (key !== undefined && key !== null) throw new TypeError(`${name} is ${inspect(key)}: it must be a string`);
     if (typeof option !== 'function' || keys[name]?.includes('undefined') === false) continue;
     for (const { property, similar } of missingProperties(option, payload)) {
       const problem = `the ${name} of job ${inspect(kind)} reads the property ${inspect(property)}, which the payload lacks`;

@@ -3,7 +3,7 @@
 // It runs its own command line again in a short-lived process, which loads the module and describes the app. It then
 // becomes the engine, or else starts the engine as a child. The engine runs that command line for each handler process.
 
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import cluster from 'node:cluster';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
@@ -11,16 +11,13 @@ import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 
-import { describeExit, startProgram } from './engine.js';
+import { describeExit, failedStart, startProgram } from './engine.js';
 import { EngineError } from './errors.js';
 import type { Description } from './handler-process.js';
 import { writeSynchronously } from './output.js';
 import { releasePorts } from './ports.js';
 import { filesNamed } from './program.js';
 import { SIGNALS } from './signals.js';
-
-/** Node.js has this function since 22.15. */
-type Execve = (file: string, args: string[], env: NodeJS.ProcessEnv) => never;
 
 /** This signal opens the inspector, so it belongs to the handler processes. */
 const INSPECT = 'SIGUSR1';
@@ -36,7 +33,7 @@ export async function launch(commandFile: string): Promise<number> {
   const description = await describe(commandLine, relay);
   if (typeof description === 'number') return description;
 
-  const { binary, args, env, certificates = {} } = description;
+  const { binary, args, env, certificates } = description;
   // A handler process loads the module again, so it gets the variables that the first load has seen.
   const changed = Object.keys({ ...process.env, ...env, ...certificates }).filter(
     (name) => name in certificates || env[name] !== process.env[name],
@@ -47,11 +44,10 @@ export async function launch(commandFile: string): Promise<number> {
 
   // This process must stay to delete the files of certificates, or to keep the channel to a parent such as pm2 open.
   const mustStay = Object.values(certificates).some(Boolean) || process.channel !== undefined;
-  const become = mustStay ? undefined : replacer(binary, env);
   // The second turn of the event loop follows a poll, which delivers the signals that have arrived so far.
   for (let turn = 0; turn < 2; turn++) await new Promise(setImmediate);
   if (relay.hasSignal) return 0;
-  become?.(['start', ...words]);
+  if (!mustStay) become(binary, ['start', ...words], env);
 
   const engine = startProgram(binary, ['start', '--exit-with-parent', ...words], { env, stdio: 'inherit' }, certificates);
   relay.child = engine.child;
@@ -103,11 +99,16 @@ async function describe(commandLine: string[], relay: Relay): Promise<Descriptio
   return code ?? 2;
 }
 
-/** Returns a function that replaces this process with a program, if Node.js can do that. */
-function replacer(command: string, env: NodeJS.ProcessEnv): ((args: string[]) => never) | undefined {
-  const { execve } = process as { execve?: Execve };
-  if (!execve) return undefined;
-  // Node.js aborts if `execve` fails, whereas a failed start of a child is explained.
-  const file = filesNamed(command, env.PATH).find((each) => spawnSync(each, ['--version'], { env, stdio: 'ignore' }).status === 0);
-  return file === undefined ? undefined : (args) => execve(file, [file, ...args], env);
+/** Replaces this process with a program. `execve` does not search the PATH, so this tries each file as a shell would. */
+function become(command: string, args: string[], env: NodeJS.ProcessEnv): never {
+  let cause: NodeJS.ErrnoException = Object.assign(new Error('no such file'), { code: 'ENOENT' });
+  for (const file of filesNamed(command, env.PATH)) {
+    try {
+      // The function is optional in its type only because of Windows, where the program does not exist.
+      process.execve?.(file, [file, ...args], env);
+    } catch (error) {
+      cause = error as NodeJS.ErrnoException;
+    }
+  }
+  throw failedStart(command, cause);
 }

@@ -40,7 +40,7 @@ shareClass('Prepared', Prepared);
 /** Enqueues the results of `job.prepare` atomically in one statement, and returns their IDs in input order. */
 export async function enqueueBatch(connection: Connection, messages: Iterable<Message>): Promise<Sent[]> {
   executorOf(connection);
-  if (!(Symbol.iterator in Object(messages))) throw new TypeError('enqueueBatch takes an array or another iterable of the results of job.prepare');
+  if (!(Symbol.iterator in (Object(messages) as object))) throw new TypeError('enqueueBatch takes an array or another iterable of the results of job.prepare');
   return whenReady(connection, encodeAll(Array.from(messages, (message) => checkPrepared('each element', message))), send);
 }
 

@@ -1,6 +1,6 @@
 // Converts what a handler threw into the outcome of its attempt.
 
-import { inspect, types } from 'node:util';
+import { inspect } from 'node:util';
 
 import { requestOf, StepFailed, WaitError } from './errors.js';
 import type { ErrorReport, Outcome } from './protocol.js';
@@ -65,7 +65,7 @@ function stacksOf(error: Error): string {
 }
 
 function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value);
+  return value instanceof Error || Error.isError(value);
 }
 
 function textOf(value: unknown): string {

@@ -5,6 +5,6 @@ export function isPattern(queue: string): boolean {
 }
 
 export function matches(pattern: string, queue: string): boolean {
-  const parts = pattern.split('*').map((part) => part.replace(/\W/g, '\\$&'));
+  const parts = pattern.split('*').map((part) => RegExp.escape(part));
   return new RegExp(`^${parts.join('.*')}$`).test(queue);
 }

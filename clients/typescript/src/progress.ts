@@ -26,5 +26,5 @@ export function progressFrame(id: number, percent: number | undefined, note: unk
   }
   if (note !== undefined && typeof note !== 'string') throw new TypeError(`note is ${inspect(note)}: it must be a string`);
   // The engine's JSON parser rejects a lone surrogate, which `slice` can produce.
-  return JSON.stringify({ type: 'progress', id, percent, note: note?.replace(/\p{Surrogate}/gu, '\uFFFD') });
+  return JSON.stringify({ type: 'progress', id, percent, note: note?.toWellFormed() });
 }

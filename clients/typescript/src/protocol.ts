@@ -44,8 +44,8 @@ export interface OutcomeFrame extends AttemptFields {
 export interface LogFrame {
   type: 'log';
   id: number;
-  /** When the event has occurred. Older engines omit it. */
-  time?: string;
+  /** When the event has occurred. */
+  time: string;
   level: 'debug' | 'info' | 'warn' | 'error';
   event: string;
   text: string;
@@ -63,8 +63,7 @@ export interface CancelFrame {
 
 export interface StoppingFrame {
   type: 'stopping';
-  /** Older engines omit it. */
-  grace_ms?: number;
+  grace_ms: number;
 }
 
 export interface StoppedFrame {
@@ -117,7 +116,6 @@ export interface ReplyFrame {
   request: number;
   steps?: Record<string, StoredStep>;
   stopping?: boolean;
-  has_tries?: boolean;
   error?: { class: 'lease_lost' | 'rejected' | 'failed'; message: string };
 }
 

@@ -4,7 +4,7 @@ import type { ReplyFrame, StepRequest } from './protocol.js';
 
 export class Requests {
   readonly #send: (line: string) => void;
-  readonly #pending = new Map<number, { resolve: (reply: ReplyFrame) => void; reject: (reason: Error) => void }>();
+  readonly #pending = new Map<number, PromiseWithResolvers<ReplyFrame>>();
   #last = 0;
   #closedBy: Error | undefined;
 
@@ -13,11 +13,11 @@ export class Requests {
   }
 
   ask(id: number, fields: StepRequest): Promise<ReplyFrame> {
-    return new Promise((resolve, reject) => {
-      if (this.#closedBy) throw this.#closedBy;
-      this.#pending.set(++this.#last, { resolve, reject });
-      this.#send(JSON.stringify({ ...fields, id, request: this.#last }));
-    });
+    if (this.#closedBy) return Promise.reject(this.#closedBy);
+    const reply = Promise.withResolvers<ReplyFrame>();
+    this.#pending.set(++this.#last, reply);
+    this.#send(JSON.stringify({ ...fields, id, request: this.#last }));
+    return reply.promise;
   }
 
   answer(reply: ReplyFrame): void {

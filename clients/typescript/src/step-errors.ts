@@ -1,7 +1,6 @@
 // The errors that steps have thrown in one delivery, and the form in which a failure is saved.
 
 import { Defer, InvalidStep, PermanentError, requestOf, RetryAfter, StepFailed } from './errors.js';
-import { UNSTORABLE } from './json.js';
 import { causesOf, reportOf } from './outcome.js';
 import type { TryReport } from './protocol.js';
 import type { Position } from './step-order.js';
@@ -12,7 +11,6 @@ export const PASSED = '{"is_passed":true}';
 const LONGEST = 4000;
 const MAX_PROPERTIES = 20;
 const MAX_ERRORS = 20;
-const UNSTORABLES = new RegExp(UNSTORABLE, 'gu');
 /** JavaScript cannot find other classes by their names. Subclasses come first. */
 const CLASSES: Record<string, { prototype: Error } & (abstract new (...args: never[]) => Error)> = {
   InvalidStep, PermanentError, RetryAfter, Defer, AggregateError, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, Error,
@@ -118,7 +116,7 @@ function rebuilt({ class: name = 'Error', message, code, javascript = { properti
 }
 
 function storable(text: string): string {
-  return text.slice(0, LONGEST).replace(UNSTORABLES, '\uFFFD');
+  return text.slice(0, LONGEST).toWellFormed().replaceAll('\0', '\uFFFD');
 }
 
 function isPlain(value: unknown): boolean {

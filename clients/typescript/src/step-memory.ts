@@ -25,7 +25,7 @@ export class MemoryStore implements Store {
 
   ask(request: StepRequest): Promise<Reply> {
     if (request.type === 'start') return Promise.reject(needsDatabase(request.name));
-    return Promise.resolve({ steps: Object.fromEntries(this.#answer(request)), has_tries: true });
+    return Promise.resolve({ steps: Object.fromEntries(this.#answer(request)) });
   }
 
   saverIn(): Promise<Save> {
@@ -60,7 +60,7 @@ export class MemoryStore implements Store {
 
   #saveFailure(name: string, value: string): void {
     const isReplaceable = !this.#steps.has(name) || this.#steps.get(name)?.kind === 'failure';
-    if (isReplaceable && !('is_passed' in JSON.parse(value))) this.save(name, 'failure', 'failed', value);
+    if (isReplaceable && !('is_passed' in (JSON.parse(value) as object))) this.save(name, 'failure', 'failed', value);
   }
 
   #endTry(name: string, { number, attempts, outcome, failure }: TryReport): StoredStep {

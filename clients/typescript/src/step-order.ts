@@ -45,7 +45,7 @@ export class ReplayOrder {
   #timeOf({ kind, value, ended_at: endedAt }: StoredStep): { endedAt: number; number: number } {
     const failure = kind === 'failure' ? (JSON.parse(value) as { position?: Position; failed_tries?: number }) : undefined;
     if (!failure || failure.failed_tries) return { endedAt: endedAt ?? 0, number: 0 };
-    // A failure that release 0.3.0 has saved comes first, as it did there.
+    // A failure that release 0.3.0 has saved has no position, and comes first.
     const { after = '', number = 0 } = failure.position ?? {};
     this.#failureCt = Math.max(this.#failureCt, number);
     return { endedAt: this.#known.get(after)?.ended_at ?? 0, number };

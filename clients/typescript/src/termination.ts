@@ -19,7 +19,7 @@ export class TerminationListeners {
     // An application often has the same listener for both signals.
     for (const name of ['SIGTERM', 'SIGINT'] as const) {
       process.prependListener(name, () => {
-        const called = new Set(process.listeners(name));
+        const called = new Set<unknown>(process.listeners(name));
         for (const listener of this.#ofApplication().filter((one) => called.has(one))) this.#called.add(listener);
       });
     }
@@ -47,7 +47,7 @@ export class TerminationListeners {
     return unawaited > 0;
   }
 
-  #ofApplication(): NodeJS.SignalsListener[] {
+  #ofApplication(): ((signal: 'SIGTERM') => void)[] {
     return process.listeners('SIGTERM').filter((listener) => !this.#own.has(listener));
   }
 }

@@ -75,7 +75,7 @@ export async function run<Payload>(
   Object.defineProperty(ctx, 'stepTry', { get: () => overrides.stepTry ?? steps.currentTry });
   steps.saveFailure = job.saveFailure;
   steps.log = new StepLog(job.logger, ctx);
-  const decoded: unknown = await codec.decode(await codec.encode(payload));
+  const decoded = await codec.decode(await codec.encode(payload));
   const result = await deliver(delivery, ctx, () => job.run(decoded, ctx));
   return result !== undefined && defaults.keepResult ? decodeResult(kind, encodeResult(kind, result)) : result;
 }

@@ -23,7 +23,7 @@ const CAN_FIND = `(SELECT bool_and(has_table_privilege(to_regclass(format('vtq.%
 const ENDED = `SELECT r.*, CASE WHEN r.state = 'dead' THEN (
   SELECT json_strip_nulls(json_build_object('class', e -> 'error_class', 'code', e -> 'error_code', 'message', e -> 'error_message'))
   FROM vtq._readable_result AS s, coalesce(
-    nullif(to_jsonb(s) -> 'last_error', 'null'),
+    s.last_error,
     (SELECT to_jsonb(a) FROM vtq.attempts(q.name, r.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
   ) AS e
   WHERE s.queue = q.name AND s.msg_id = r.msg_id

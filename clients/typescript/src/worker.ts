@@ -23,7 +23,7 @@ export const APPLICATION = Symbol.for('vtq.application');
 /** What a worker needs to know about its app. */
 export interface Application {
   database: Database;
-  manifest: { queues: object[] };
+  manifest: { protocol: number; queues: object[]; schedules: object[]; subscriptions: object[] };
   jobs: Jobs;
   hooks: Hooks;
 }

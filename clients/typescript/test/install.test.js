@@ -39,12 +39,12 @@ test('the installed packages run the order service with only Node.js on the PATH
   await symlink(process.execPath, join(directory, 'bin/node'));
   const options = { cwd, env: { PATH: join(directory, 'bin'), DATABASE_URL: databaseUrl } };
 
-  assert.match(await command('node', ['--test-reporter=tap', 'jobs.test.js'], options), /^# pass 1$/m);
+  assert.match(await command('node', ['--test-reporter=tap', 'jobs.test.ts'], options), /^# pass 1$/m);
   assert.equal(await command('node', ['-p', 'typeof require("vtq-postgres").App'], options), 'function\n');
   const { version } = JSON.parse(await readFile(join(cwd, 'node_modules/vtq-postgres/package.json'), 'utf8'));
   assert.equal(await command(join(cwd, 'node_modules/.bin/vtq'), ['--version'], options), `vtq ${version}\n`);
-  await command('node', ['place-orders.js'], options);
-  const worker = spawn(join(cwd, 'node_modules/.bin/vtq-postgres'), ['start', 'jobs.js'], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
+  await command('node', ['place-orders.ts'], options);
+  const worker = spawn(join(cwd, 'node_modules/.bin/vtq-postgres'), ['start', 'jobs.ts'], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
   t.after(() => worker.kill('SIGKILL'));
   const [output, exit] = [text(worker.stdout), once(worker, 'exit')];
   await rows("SELECT vtq.schedule_run('nightly-report')");

@@ -71,7 +71,7 @@ for (const page of GUIDES) {
   test(`the first example of ${page}.md runs twice in an empty project`, async () => {
     const options = inProject(page, await database());
 
-    for (let run = 0; run < 2; run++) assert.equal(await command(process.execPath, ['first.js'], options), shownOn(page));
+    for (let run = 0; run < 2; run++) assert.equal(await command(process.execPath, ['first.ts'], options), shownOn(page));
   });
 }
 
@@ -82,7 +82,7 @@ for (const page of PROGRAMS) {
         SELECT vtq.drop_queue(name) FROM unnest(ARRAY(SELECT queue_name FROM vtq.metrics_all())) AS name`),
     );
 
-    const output = await command(process.execPath, ['example.js'], inProject(page, shared));
+    const output = await command(process.execPath, ['example.ts'], inProject(page, shared));
 
     assert.equal(output, shownOn(page) + (USES[page]?.[1] ?? ''));
   });
@@ -93,8 +93,8 @@ test('the tests of the page about testing pass', async () => {
   // The variable would make the file report to this test run.
   delete options.env.NODE_TEST_CONTEXT;
   await command('sh', ['-ec', '"$VTQ_BINARY" migrate --sql > vtq.sql'], options);
-  // Node.js 24 would also find the TypeScript sources.
-  const files = readdirSync(options.cwd).filter((name) => name.endsWith('.test.js'));
+  // Node.js would also find the compiled copies.
+  const files = readdirSync(options.cwd).filter((name) => name.endsWith('.test.ts'));
 
   const output = await command(process.execPath, ['--test', '--test-concurrency=1', '--test-reporter=tap', ...files], options);
 
@@ -103,9 +103,9 @@ test('the tests of the page about testing pass', async () => {
 
 test('the first job runs twice in an empty project', async () => {
   const options = inProject('quick-start', await database());
-  // The files are already compiled, and npx would only look for the command.
+  // npx would only look for the command.
   const lines = blocksOf('quick-start', 'console').find((block) => block.includes('npx vtq-postgres'));
-  const commands = lines.replaceAll('$ ', '').replaceAll('.ts', '.js').replaceAll('npx ', 'node_modules/.bin/');
+  const commands = lines.replaceAll('$ ', '').replaceAll('npx ', 'node_modules/.bin/');
 
   for (let run = 0; run < 2; run++) assert.ok((await command('sh', ['-ec', commands], options)).endsWith(shownOn('quick-start')));
 });

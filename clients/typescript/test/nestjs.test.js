@@ -35,7 +35,8 @@ test('the NestJS example passes its tests, and its worker finishes a job after S
   await node(require.resolve('typescript/bin/tsc'));
   await node('dist/migrate.js');
 
-  const report = await node(require.resolve('jest/bin/jest'), '--json', '--testTimeout=60000', `--cacheDirectory=${join(cwd, 'cache')}`);
+  const jest = ['--experimental-vm-modules', require.resolve('jest/bin/jest')];
+  const report = await node(...jest, '--json', '--testTimeout=60000', `--cacheDirectory=${join(cwd, 'cache')}`);
 
   assert.equal(JSON.parse(report).numPassedTests, 4);
   assert.deepEqual(await rows('SELECT id FROM "order" UNION ALL SELECT msg_id FROM vtq.orders_dlq'), []);

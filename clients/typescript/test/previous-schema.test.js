@@ -1,4 +1,4 @@
-// An application may be deployed before its migration, so senders must work on the schema of 0.4.0.
+// An application may be deployed before its migration, so senders must work on the previous release's schema.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -16,13 +16,13 @@ const { databaseUrl, pool, rows } = await database();
 function restore(dump) {
   assert.ok(process.env.VTQ_REPOSITORY, 'run this test with scripts/node');
   const text = gunzipSync(readFileSync(join(process.env.VTQ_REPOSITORY, 'tests/it/library/released', dump))).toString();
-  // An older psql does not know these commands.
-  const input = text.replaceAll(/^\\(un)?restrict .*$/gm, '');
+  // An older psql does not know these commands, and a server before 15.20 rejects this option of a column.
+  const input = text.replaceAll(/^\\(un)?restrict .*$/gm, '').replaceAll(/^ALTER .* SET \(pg_attver=.*$/gm, '');
   execFileSync('psql', [databaseUrl, '-Xq', '--set=ON_ERROR_STOP=1'], { input });
 }
 
 test('senders work before the migration', async () => {
-  restore('format_8.sql.gz');
+  restore('format_13.sql.gz');
   await rows("SELECT vtq.create_queue('previous')");
   const order = new App({ databaseUrl }).job('order', { queue: 'previous', maxAttempts: 1 }, () => {});
   const sendOnce = async () => (await order.enqueue(pool, { n: 1 }, { uniqueKey: 'once' })).outcome;
@@ -35,8 +35,8 @@ test('senders work before the migration', async () => {
 
   await assert.rejects(order.result(pool, awaited.msgId, { timeout: 0 }), { state: 'dead', errorClass: 'CartError', code: 'sold_out' });
   assert.deepEqual(unique, ['sent', 'skipped']);
-  await assert.rejects(order.cancelAll(pool, { n: 1 }), { code: '42883' });
   assert.equal(await order.cancel(pool, { uniqueKey: 'once' }), true);
+  assert.equal(await order.cancelAll(pool, { n: 2 }), small.length);
   const stored = await rows('SELECT msg_id FROM vtq.previous ORDER BY 1');
-  assert.deepEqual(stored, [...small, ...large].map(({ msgId }) => ({ msg_id: msgId })));
+  assert.deepEqual(stored, large.map(({ msgId }) => ({ msg_id: msgId })));
 });

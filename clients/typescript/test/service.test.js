@@ -78,11 +78,11 @@ async function freePorts(count) {
   return ports;
 }
 
-test('the command becomes the engine if Node.js has execve', async (t) => {
+test('the command becomes the engine', async (t) => {
   await send('parent');
   const { child, finish } = run(t, process.execPath, [...START, '--once']);
 
-  assert.equal(Number(await finish()) === child.pid, 'execve' in process);
+  assert.equal(Number(await finish()), child.pid);
 });
 
 // pm2 starts a program with such a channel.

@@ -13,6 +13,11 @@ import pg from 'pg';
 
 const LIMIT_MS = 120_000;
 
+/** Returns the script `tsc` of the dependency `typescript-7` or `typescript`. */
+export function compilerOf(name) {
+  return join(createRequire(import.meta.url).resolve(`${name}/package.json`), '../bin/tsc');
+}
+
 async function onServer(sql) {
   const client = new pg.Client(process.env.DATABASE_URL);
   await client.connect();
@@ -57,9 +62,18 @@ export async function command(program, args, options) {
   return stdout;
 }
 
-/** Compiles the TypeScript files in a directory, in strict mode. */
+/** Compiles the TypeScript files in a directory, in strict mode. It rejects code that Node.js cannot run without a compiler. */
 export async function compile(directory) {
-  const compilerOptions = { strict: true, module: 'nodenext', lib: ['es2023'], types: ['node'], skipLibCheck: true };
+  const compilerOptions = {
+    strict: true,
+    module: 'nodenext',
+    lib: ['es2025'],
+    types: ['node'],
+    skipLibCheck: true,
+    erasableSyntaxOnly: true,
+    verbatimModuleSyntax: true,
+    rewriteRelativeImportExtensions: true,
+  };
   await writeFile(join(directory, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
-  await command(process.execPath, [createRequire(import.meta.url).resolve('typescript/bin/tsc'), '--project', directory]);
+  await command(process.execPath, [compilerOf('typescript-7'), '--project', directory]);
 }

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
 import { after, test } from 'node:test';
 
-import { command } from './support.js';
+import { command, compilerOf } from './support.js';
 
 const OTHER = process.platform === 'darwin' ? ['linux', 'x64'] : ['darwin', 'arm64'];
 const require = createRequire(import.meta.url);
@@ -20,7 +20,7 @@ const node = (args, env) => command(process.execPath, args, { cwd, env: { PATH: 
 const tool = (name, args) => node([require.resolve(name), ...args]);
 
 // These tests need to know only which program starts. install.test.js packs the real one.
-await writeFile(program, '#!/bin/sh\necho "the packaged program" >&2\nexit 1\n');
+await writeFile(program, '#!/bin/sh\necho "the packaged program" >&2\nexit 1\n', { mode: 0o755 });
 await command(join(import.meta.dirname, '../scripts/pack'), [tarballs, program, `${OTHER.join('-')}=${program}`]);
 await Promise.all([mkdir(cwd), mkdir(bin)]);
 await symlink(process.execPath, join(bin, 'node'));
@@ -33,6 +33,10 @@ const FLAGS = ['--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund'
 await command('npm', ['install', ...FLAGS], { cwd });
 await write('migrate.mjs', `import { App } from 'vtq-postgres';
   new App().migrate().catch((error) => console.log(error.message));`);
+await write('jobs.mjs', `import { App } from 'vtq-postgres';
+  export const app = new App();
+  app.job('nothing', () => {});`);
+const START = ['node_modules/.bin/vtq-postgres', 'start', 'jobs.mjs'];
 const STARTED = 'could not migrate: the packaged program\n';
 
 test('Jest loads the package with its default configuration', async () => {
@@ -69,17 +73,20 @@ test('import and require share one copy of each class', async () => {
   assert.equal(await node(['-e', script]), 'true\n');
 });
 
-for (const module of ['commonjs', 'node16']) {
-  test(`TypeScript compiles with the module setting ${module}`, async () => {
-    await write('typed.ts', `import { App } from 'vtq-postgres';
-      import { run } from 'vtq-postgres/testing';
-      void run(new App().job('double', (n: number) => 2 * n), 2).then((result) => console.log(String(result)));`);
-    const typeRoots = join(require.resolve('@types/node/package.json'), '../..');
+for (const compiler of ['typescript', 'typescript-7']) {
+  for (const module of ['commonjs', 'node16']) {
+    test(`${compiler} compiles with the module setting ${module}`, async () => {
+      await write('typed.ts', `import { App } from 'vtq-postgres';
+        import { run } from 'vtq-postgres/testing';
+        void run(new App().job('double', (n: number) => 2 * n), 2).then((result) => console.log(String(result)));`);
+      const typeRoots = join(require.resolve('@types/node/package.json'), '../..');
+      const options = ['--strict', '--skipLibCheck', '--module', module, '--types', 'node', '--typeRoots', typeRoots];
 
-    await tool('typescript/bin/tsc', ['--strict', '--skipLibCheck', '--module', module, '--types', 'node', '--typeRoots', typeRoots, 'typed.ts']);
+      await node([compilerOf(compiler), ...options, 'typed.ts']);
 
-    assert.equal(await node(['typed.js']), '4\n');
-  });
+      assert.equal(await node(['typed.js']), '4\n');
+    });
+  }
 }
 
 for (const [format, outfile] of [['cjs', 'out/esbuild.cjs'], ['esm', 'out/esbuild.mjs']]) {
@@ -109,7 +116,16 @@ test('a program that does not start is reported with the cause', async () => {
 
   for (const [name, cause] of Object.entries(causes)) {
     assert.match(await node(['migrate.mjs'], { VTQ_BINARY: join(cwd, name) }), cause);
+    await assert.rejects(node(START, { VTQ_BINARY: join(cwd, name) }), cause);
   }
+});
+
+test('the worker command skips a file in the PATH that is not executable', async () => {
+  const shadow = join(directory, 'shadow');
+  await mkdir(shadow);
+  await writeFile(join(shadow, 'vtq'), '');
+
+  await assert.rejects(node(START, { VTQ_BINARY: 'vtq', PATH: [shadow, directory].join(delimiter) }), /the packaged program/);
 });
 
 // npm would prefer a command of the main package. A script there would need an interpreter, and Node.js changes signals.

@@ -194,7 +194,7 @@ await scheduleAdd(pool, charge, '@daily');
 // @ts-expect-error: The payload has the wrong type.
 await scheduleAdd(pool, charge, { cron: '@daily', payload: { id: '1' } });
 export const handWritten = { attempt: 2 } as Context;
-const of010 = {
+const requiredMembers = {
   queue: 'default',
   kind: 'job',
   msgId: '1',
@@ -211,9 +211,9 @@ const of010 = {
   complete: async () => {},
   reportProgress: () => {},
 };
-export const handWrittenFor010: Context = of010;
+export const withoutSteps: Context = requiredMembers;
 declare const steps: Required<Pick<Context, 'step' | 'sleep' | 'wait' | 'waitAny' | 'start' | 'call'>>;
-export const handWrittenFor020: Context = { ...of010, ...steps, isSuspended: false };
+export const withSteps: Context = { ...requiredMembers, ...steps, isSuspended: false };
 export interface TenantContext extends Context {
   tenant: string;
 }
@@ -221,8 +221,8 @@ export async function annotated({ step, isSuspended }: TenantContext): Promise<[
   return [await step('one', () => 1), isSuspended];
 }
 // @ts-expect-error: A member that may be omitted keeps its type.
-export const wrong: Context = { ...of010, isSuspended: 'no' };
-// Without an annotation of `ctx`, a key function that 0.2.0 accepted still compiles.
+export const wrong: Context = { ...requiredMembers, isSuspended: 'no' };
+// Without an annotation of `ctx`, a key function may destructure the payload.
 app.job('destructured', { groupKey: ({ tags }) => tags.join() }, (user: { tags: string[] }, ctx) => ctx.attempt);
 
 // The filter of cancelAll is any part of the payload.
