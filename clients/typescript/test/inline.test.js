@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { rm, writeFile } from 'node:fs/promises';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -200,8 +200,9 @@ for (const [name, { args, file, source }] of Object.entries(RUNNERS)) {
     t.after(() => rm(cwd, { recursive: true }));
     await writeFile(join(cwd, file), source);
 
-    const report = await command(process.execPath, args, { cwd, env: { ...process.env, DATABASE_URL: databaseUrl } });
+    await command(process.execPath, [...args, '--outputFile=report.json'], { cwd, env: { ...process.env, DATABASE_URL: databaseUrl } });
 
+    const report = await readFile(join(cwd, 'report.json'), 'utf8');
     assert.equal(JSON.parse(report).numPassedTests, 2);
   });
 }
