@@ -34,6 +34,8 @@ LANGUAGES = {
 }
 # What a user of the release has written or copied, besides each directory of examples/.
 FROM_RELEASE = ["clients/python/tests", "clients/typescript/test", "docs/manual", "README.md"]
+# The release's package. Its TypeScript compiles only with its own compiler and types.
+SOURCES = {"python": "clients/python/src", "typescript": "clients/typescript"}
 # These install the dependencies of the work tree's package. The TypeScript package has its own outside test/.
 FROM_WORK_TREE = ["clients/python/tests/python", "clients/python/tests/requirements.txt"]
 # The tests of these topics depend most on the engine.
@@ -76,10 +78,9 @@ def test(language: str, url: str) -> Report:
 
 
 def test_released(language: str, url: str) -> Report:
-    """Tests the release's package. It uses the work tree's dependencies, which are already installed."""
+    """Tests the release's package."""
     with tempfile.TemporaryDirectory(prefix="vtq-compatibility-") as tree:
-        # The release's scripts know how to compile its TypeScript.
-        combine(Path(tree), [*FROM_RELEASE, f"clients/{language}/src", "clients/typescript/scripts"])
+        combine(Path(tree), [*FROM_RELEASE, SOURCES[language]])
         package = Path(tree, "clients", language)
         files = [file for file in package.glob(LANGUAGES[language][0]) if ENGINE_TOPICS.match(file.name)]
         return run_all(language, package, url, files)
