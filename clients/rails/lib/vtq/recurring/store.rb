@@ -58,7 +58,7 @@ module Vtq
 
       private
 
-      # The schema may be older than the gem. An invalid entry gets a better error when it is added.
+      # An invalid entry gets a better error when it is added.
       def read_values(schedules)
         @connection.transaction(requires_new: true) { query(READ, JSON.generate(schedules:)).first }
       rescue ActiveRecord::StatementInvalid
