@@ -34,7 +34,7 @@ impl Job for Deliver {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The workspace builds reqwest without a provider, and reqwest needs one even for plain HTTP.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    vtq_connect::install_tls_provider();
     let client = Client::builder().timeout(Duration::from_secs(8)).build()?;
     let vtq = Vtq::connect(&env::var("DATABASE_URL")?).await?;
     let worker =

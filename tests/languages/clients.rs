@@ -56,11 +56,11 @@ fn cache() -> PathBuf {
 fn run<A: AsRef<OsStr>>(program: impl AsRef<Path>, arguments: impl IntoIterator<Item = A>) {
     let program = program.as_ref().display().to_string();
     let output = Command::new(&program).args(arguments).output().unwrap_or_else(|error| {
-        panic!("{program}: {error}\nthis test needs python3, node and npm: apt-get install python3-venv nodejs npm")
+        panic!("{program}: {error}\nthis test needs python3 with venv, and Node.js 26 with npm")
     });
     assert!(
         output.status.success(),
-        "{program}: {}\n{}{}\non Debian: apt-get install python3-venv nodejs npm",
+        "{program}: {}\n{}{}\nthis test needs python3 with venv, and Node.js 26 with npm",
         output.status,
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)

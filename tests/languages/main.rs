@@ -29,9 +29,9 @@ fn example(path: &str) -> std::path::PathBuf {
 
 /// The program belongs to another package, so Cargo does not provide its path.
 fn vtq_binary() -> std::path::PathBuf {
-    let vtq = std::env::current_exe().unwrap().parent().unwrap().with_file_name("vtq");
-    assert!(vtq.exists(), "{} is missing: build it with `cargo test --no-run --test demo`", vtq.display());
-    vtq
+    let test = std::env::current_exe().unwrap();
+    let found = test.ancestors().map(|folder| folder.join("vtq")).find(|program| program.is_file());
+    found.expect("the program vtq is missing: build it with `cargo test --no-run --test demo`")
 }
 
 /// A worker that is killed if its test fails.

@@ -23,6 +23,7 @@ pub use dial::Dialer;
 pub use error::{DriverError, Error, ErrorKind, Result, without_value};
 pub use options::Options;
 pub use primary::{Primary, Timeline};
+pub use tls::provider::install_tls_provider;
 
 #[cfg(test)]
 mod tests;

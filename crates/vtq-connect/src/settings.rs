@@ -289,7 +289,7 @@ fn keepalives(params: &Params) -> Result<Option<Keepalives>> {
         retries: number(params, "keepalives_count")?.filter(|&count| count > 0).unwrap_or(KEEPALIVES.retries),
     };
     let is_off = number::<i32>(params, "keepalives")? == Some(0);
-    Ok(Some(given).filter(|_| !is_off))
+    Ok((!is_off).then_some(given))
 }
 
 fn session(params: &Params) -> Result<Session> {

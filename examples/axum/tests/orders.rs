@@ -60,7 +60,7 @@ fn postgres() -> Cluster {
     Cluster::builder().fetch_if_missing().start().unwrap()
 }
 
-async fn count(pool: &PgPool, statement: &str) -> i64 {
+async fn count(pool: &PgPool, statement: &'static str) -> i64 {
     sqlx::query_scalar(statement).fetch_one(pool).await.unwrap()
 }
 

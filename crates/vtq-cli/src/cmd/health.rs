@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use reqwest::Client;
 
 use crate::args::serve::HealthArgs;
 use crate::exit::Exit;
 use crate::output::Output;
+use crate::runner::url;
 
 /// The timeout of the probe.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -20,9 +20,7 @@ pub(super) async fn run(output: Output, args: &HealthArgs) -> anyhow::Result<Exi
         false => args.http.to_string(),
     };
     let url = format!("http://{address}/{path}");
-    // No proxy, and no certificates, which a slim image lacks.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let client = Client::builder().no_proxy().tls_certs_only([]).timeout(LIMIT).build();
+    let client = url::client(true).no_proxy().timeout(LIMIT).build();
     let client = client.context("cannot set up the HTTP client")?;
     let answer = match client.get(&url).send().await {
         Ok(answer) => answer,

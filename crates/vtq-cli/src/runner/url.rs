@@ -198,8 +198,7 @@ fn is_refusal(error: &reqwest::Error) -> bool {
 
 /// Returns an HTTP client builder. With `is_plain` it loads no root certificates.
 pub(crate) fn client(is_plain: bool) -> ClientBuilder {
-    // This fails if a provider is already installed, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    vtq_connect::install_tls_provider();
     let mut builder = Client::builder();
     if is_plain {
         // Otherwise building the client fails on a machine without root certificates, such as a slim container.

@@ -17,7 +17,7 @@ pub(crate) fn vtq(url: &str, args: &[&str]) -> Command {
 }
 
 pub(crate) fn client() -> reqwest::Client {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    vtq_connect::install_tls_provider();
     reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build().unwrap()
 }
 

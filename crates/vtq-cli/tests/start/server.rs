@@ -54,7 +54,8 @@ impl Server {
         client: Option<CertificateDer<'static>>,
         answer: impl Fn(&Request) -> Option<(String, String)> + Send + Sync + 'static,
     ) -> (Self, String) {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        vtq_connect::install_tls_provider();
+        let provider = rustls::crypto::CryptoProvider::get_default().unwrap().clone();
         let verifier = client.map_or_else(WebPkiClientVerifier::no_client_auth, |certificate| {
             let mut roots = RootCertStore::empty();
             roots.add(certificate).unwrap();

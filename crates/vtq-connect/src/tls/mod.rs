@@ -7,7 +7,7 @@ mod explain;
 mod files;
 mod identity;
 mod missing;
-mod provider;
+pub(crate) mod provider;
 mod verify;
 
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Selects the cryptography for TLS, without enabling or installing a provider for the application.
+//! Selects the cryptography for TLS, without enabling a provider for the application.
 
 use rustls::crypto::CryptoProvider;
 
@@ -12,6 +12,15 @@ pub(super) fn select() -> Option<CryptoProvider> {
         ring
     } else {
         CryptoProvider::get_default().map(|installed| CryptoProvider::clone(installed)).or(aws_lc_rs).or(ring)
+    }
+}
+
+/// Makes the cryptography of this crate's features the default of rustls in this process, unless it has one.
+///
+/// Connections do not need that. It is for a program with other users of rustls, such as an HTTP client.
+pub fn install_tls_provider() {
+    if let Some(provider) = select() {
+        let _ = provider.install_default();
     }
 }
 

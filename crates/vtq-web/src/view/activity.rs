@@ -1,6 +1,6 @@
 //! The totals of all queues on the overview, and their chart of the last hour.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{Metrics, WorkerState};
 
 use super::queue_list::Row;
@@ -16,7 +16,7 @@ pub(super) fn section(
     rows: &[Row<'_>],
     outage: Option<&Outage>,
     visitor: &Visitor,
-) -> Markup {
+) -> Html {
     let mut hour = Hour::until(snapshot.at);
     let mut done = [0; HOUR];
     for row in rows {
@@ -50,7 +50,7 @@ fn add(sums: &mut [u64; HOUR], counts: &[u64; HOUR]) {
     }
 }
 
-fn totals(snapshot: &Snapshot, rows: &[Row<'_>], failed: u64) -> Markup {
+fn totals(snapshot: &Snapshot, rows: &[Row<'_>], failed: u64) -> Html {
     let completed = || rows.iter().filter_map(|row| row.completed.as_ref());
     let done = completed().map(|completed| completed.total()).reduce(u64::saturating_add);
     let is_estimated = completed().any(|completed| completed.is_estimated);
@@ -82,7 +82,7 @@ fn totals(snapshot: &Snapshot, rows: &[Row<'_>], failed: u64) -> Markup {
     }
 }
 
-fn linked_total(label: &str, number: Option<u64>, tone: &str, url: &str) -> Markup {
+fn linked_total(label: &str, number: Option<u64>, tone: &str, url: &str) -> Html {
     html! {
         div {
             dt { (label) }

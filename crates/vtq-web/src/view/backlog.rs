@@ -1,6 +1,6 @@
 //! What a backlog consists of. Each value links to its messages, where the bulk operations apply.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{Backlog, Share};
 
 use super::Visitor;
@@ -15,7 +15,7 @@ use crate::words::{count, pluralize};
 const ROWS_PER_PART: usize = 10;
 
 /// Renders the section of a queue's page.
-pub(super) fn section(queue: &str, backlog: Option<&Backlog>, visitor: &Visitor) -> Markup {
+pub(super) fn section(queue: &str, backlog: Option<&Backlog>, visitor: &Visitor) -> Html {
     let search = Search::new(Some(queue), Some(BACKLOG_STATES));
     html! {
         @if let Some(table) = backlog.and_then(|backlog| table(&search, backlog, visitor)) {
@@ -25,9 +25,9 @@ pub(super) fn section(queue: &str, backlog: Option<&Backlog>, visitor: &Visitor)
 }
 
 /// Renders the values of the matches of a search in one queue. Returns `None` if the visitor would see none.
-pub(super) fn table(search: &Search, backlog: &Backlog, visitor: &Visitor) -> Option<Markup> {
+pub(super) fn table(search: &Search, backlog: &Backlog, visitor: &Visitor) -> Option<Html> {
     let queue = search.queue.as_deref()?;
-    let rows: Vec<Markup> = backlog
+    let rows: Vec<Html> = backlog
         .shares
         .chunk_by(|one, next| one.part == next.part)
         .flat_map(|part| {
@@ -61,7 +61,7 @@ pub(super) fn rounded(number: u64) -> u64 {
     (number + unit / 2) / unit * unit
 }
 
-fn row(queue: &str, search: &Search, share: &Share, backlog: &Backlog, visitor: &Visitor) -> Option<Markup> {
+fn row(queue: &str, search: &Search, share: &Share, backlog: &Backlog, visitor: &Visitor) -> Option<Html> {
     let (label, field) = match share.part.as_str() {
         "kind" => ("Kind", None),
         "group_key" => ("Group", Some(Field::Key)),

@@ -1,6 +1,6 @@
 //! The list of batches, and the page of one batch.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::MessageId;
 use vtq::batch::{BatchState, BatchStatus};
 
@@ -55,7 +55,7 @@ pub(crate) fn list(
     View { tab: Tab::Batches, is_live: false, ..View::new(title, body, command) }
 }
 
-fn row(batch: &BatchStatus, visitor: &Visitor) -> Markup {
+fn row(batch: &BatchStatus, visitor: &Visitor) -> Html {
     let number = |number: i64, label, class| cell(Some(number.unsigned_abs()), label, class);
     html! {
         tr {
@@ -129,7 +129,7 @@ fn title(batch: &BatchStatus) -> String {
     }
 }
 
-fn follow_up(label: &str, queue: Option<&str>, id: Option<MessageId>) -> Markup {
+fn follow_up(label: &str, queue: Option<&str>, id: Option<MessageId>) -> Html {
     html! {
         @if let Some(queue) = queue {
             dt { (label) }
@@ -142,7 +142,7 @@ fn follow_up(label: &str, queue: Option<&str>, id: Option<MessageId>) -> Markup 
 }
 
 /// Draws the shares of the members that have succeeded, were dead-lettered and were dropped.
-fn bar(batch: &BatchStatus) -> Markup {
+fn bar(batch: &BatchStatus) -> Html {
     let share = |number: i64| format!("{:.2}%", 100.0 * number as f64 / batch.total.max(1) as f64);
     let finished = batch.total - batch.queued;
     html! {

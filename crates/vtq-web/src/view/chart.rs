@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use super::Visitor;
 use crate::watch::outage::{HOUR, Hour, Outage};
@@ -10,12 +10,7 @@ use crate::words::{Clock, count, duration};
 
 /// Draws the outcomes per minute as stacked bars, with a bracket over the outage. Failures are at the bottom, where a
 /// few of them are still visible.
-pub(super) fn outcomes(
-    hour: &Hour,
-    done: &[u64; HOUR],
-    outage: Option<&Outage>,
-    visitor: &Visitor,
-) -> Markup {
+pub(super) fn outcomes(hour: &Hour, done: &[u64; HOUR], outage: Option<&Outage>, visitor: &Visitor) -> Html {
     let clock = &visitor.clock;
     let all: [u64; HOUR] = std::array::from_fn(|minute| hour.failed(minute) + done[minute]);
     let most = all.into_iter().max().unwrap_or(0);
@@ -52,7 +47,7 @@ pub(super) fn outcomes(
 }
 
 /// Draws a sparkline for a table row, with one bar per minute.
-pub(super) fn spark(values: &[u64], class: &str) -> Markup {
+pub(super) fn spark(values: &[u64], class: &str) -> Html {
     let top = values.iter().copied().max().unwrap_or(0).max(8);
     let mut bars = String::new();
     for (minute, &value) in values.iter().enumerate().filter(|(_, value)| **value > 0) {
@@ -67,7 +62,7 @@ pub(super) fn spark(values: &[u64], class: &str) -> Markup {
 }
 
 /// Draws a small form of [`outcomes`] for a table row.
-pub(super) fn outcomes_spark(hour: &Hour, done: &[u64; HOUR]) -> Markup {
+pub(super) fn outcomes_spark(hour: &Hour, done: &[u64; HOUR]) -> Html {
     let all: [u64; HOUR] = std::array::from_fn(|minute| hour.failed(minute) + done[minute]);
     html! {
         svg.spark viewBox="0 0 60 100" preserveAspectRatio="none" aria-hidden="true" {
@@ -77,7 +72,7 @@ pub(super) fn outcomes_spark(hour: &Hour, done: &[u64; HOUR]) -> Markup {
     }
 }
 
-fn bracket(outage: &Outage, visitor: &Visitor) -> Markup {
+fn bracket(outage: &Outage, visitor: &Visitor) -> Html {
     let clock = &visitor.clock;
     let (from, to) = (outage.minutes.start, outage.minutes.end);
     let when = match outage.to {
@@ -135,7 +130,7 @@ pub(super) fn percent(value: u64, top: u64) -> f64 {
 }
 
 /// Draws each outcome over the previous one, 100 units high at `top`. `all` counts the outcomes of every kind.
-fn stack(hour: &Hour, all: &[u64], top: u64) -> Markup {
+fn stack(hour: &Hour, all: &[u64], top: u64) -> Html {
     html! {
         path.completed d=(bars(all, top)) {}
         path.retried d=(bars(&hour.failures(), top)) {}
@@ -143,13 +138,13 @@ fn stack(hour: &Hour, all: &[u64], top: u64) -> Markup {
     }
 }
 
-fn bars(values: &[u64], top: u64) -> PreEscaped<String> {
+fn bars(values: &[u64], top: u64) -> Html {
     let mut path = String::new();
     for (minute, &value) in values.iter().enumerate().filter(|(_, value)| **value > 0) {
         // The smallest bar stays visible.
         let _ = write!(path, "M{minute} 100h.8v-{:.1}h-.8z", percent(value, top).max(1.5));
     }
-    PreEscaped(path)
+    Html::from_already_escaped(path)
 }
 
 fn aria_label(hour: &Hour, done: u64, outage: Option<&Outage>, clock: &Clock) -> String {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::words::count;
 
@@ -11,7 +11,7 @@ const ROWS: u64 = 20;
 
 /// Draws `total` dead letters as dots: first the `done` ones, then those that `failed` again, then those that are still
 /// dead.
-pub(super) fn draw(total: u64, done: u64, failed: u64) -> Markup {
+pub(super) fn draw(total: u64, done: u64, failed: u64) -> Html {
     let columns: u64 = if total < 200 { 40 } else { 70 };
     let per = [1, 2, 5, 10, 20, 50, 100, 1_000, 10_000]
         .into_iter()

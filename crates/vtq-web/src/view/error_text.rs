@@ -1,6 +1,6 @@
 //! Labels for errors. An error's text may quote a payload, so visitors without read access see only its class and code.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{Cause, FailedWith};
 use vtq::{Reason, error_summary, shorten_errors};
 
@@ -67,7 +67,7 @@ pub(super) fn with_class(class: Option<&str>, text: &str) -> String {
 }
 
 /// Renders the beginning of a heading that leads with an error's class.
-pub(super) fn class_prefix(class: Option<&str>) -> Markup {
+pub(super) fn class_prefix(class: Option<&str>) -> Html {
     html! { @if let Some(class) = class.filter(|class| !class.is_empty()) { bdi { (cut(class, 60)) } ": " } }
 }
 
@@ -78,7 +78,7 @@ pub(super) fn kind(class: Option<&str>, code: Option<&str>) -> Option<String> {
 }
 
 /// Describes the errors of an outage as the end of a sentence: `, most with the error “HTTP 503”`.
-pub(super) fn with_errors(outage: &Outage, visitor: &Visitor) -> Markup {
+pub(super) fn with_errors(outage: &Outage, visitor: &Visitor) -> Html {
     let all: u64 = outage.errors.iter().map(|error| error.deliveries).sum();
     let first = outage.errors.first().and_then(|error| Some((error, failed_with(error, visitor)?)));
     html! {

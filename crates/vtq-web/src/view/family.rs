@@ -1,6 +1,6 @@
 //! The family of a job as a tree, and the descendant that blocks it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{AwaitedJob, Relative, Scope};
 use vtq::{MessageId, Reason};
 
@@ -40,7 +40,7 @@ impl<'a> Family<'a> {
     }
 
     /// Renders the sentences that name the parent and the blocker.
-    pub(super) fn summary(self, visitor: &Visitor) -> Markup {
+    pub(super) fn summary(self, visitor: &Visitor) -> Html {
         html! {
             @if let [job, parent, ..] = self.lineage()[..] {
                 " Its parent is " (link(parent, visitor)) "."
@@ -55,7 +55,7 @@ impl<'a> Family<'a> {
     }
 
     /// Renders the button that retries all dead letters of the family, unless the job is the only one.
-    pub(super) fn retry_button(self, visitor: &Visitor) -> Option<Markup> {
+    pub(super) fn retry_button(self, visitor: &Visitor) -> Option<Html> {
         let dead: Vec<_> = self.awaited.iter().filter(|job| job.is_dead).collect();
         let is_alone = dead.iter().all(|job| job.queue == self.queue && job.id == self.id);
         if is_alone || visitor.rights.may_act && !may_retry(self.awaited, visitor) {
@@ -68,7 +68,7 @@ impl<'a> Family<'a> {
         Some(act_button(&format!("/q/{name}/redrive?family=true"), &text, true, &command, is_offered))
     }
 
-    pub(super) fn section(self, visitor: &Visitor) -> Markup {
+    pub(super) fn section(self, visitor: &Visitor) -> Html {
         html! {
             @if !self.jobs.is_empty() {
                 section #family {
@@ -90,7 +90,7 @@ impl<'a> Family<'a> {
             .or_else(|| job.reason.as_deref().map(|reason| capitalize(Reason::in_words(reason))))
     }
 
-    fn line(self, place: usize, job: &Relative, visitor: &Visitor) -> Markup {
+    fn line(self, place: usize, job: &Relative, visitor: &Visitor) -> Html {
         let descendants = self.jobs[place + 1..].iter().take_while(|other| other.depth > job.depth);
         let listed = descendants.filter(|other| other.depth == job.depth + 1).count();
         html! {
@@ -124,14 +124,14 @@ fn is_visible(job: &Relative, visitor: &Visitor) -> bool {
     visitor.access.allows(Scope::View, &job.queue)
 }
 
-fn link(job: &Relative, visitor: &Visitor) -> Markup {
+fn link(job: &Relative, visitor: &Visitor) -> Html {
     html! {
         @if is_visible(job, visitor) { a.m href=(format!("/q/{}/{}", job.queue, job.id)) { (job.queue) "/" (job.id) } }
         @else { "a job in another queue" }
     }
 }
 
-fn status(job: &Relative, visitor: &Visitor) -> Markup {
+fn status(job: &Relative, visitor: &Visitor) -> Html {
     let step = visitor.access.reveal(&job.queue, &[]).text(Field::Key, job.step.as_deref());
     waiting::status(&job.location, job.wait_reason.as_deref(), job.step_kind.as_deref(), step)
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{Diagnosis, HealthState, Severity};
 
 use super::error_text::cut;
@@ -46,7 +46,7 @@ pub(super) fn needs_attention(finding: &Diagnosis) -> bool {
     finding.severity > Severity::Note
 }
 
-pub(super) fn section(found: &[Found<'_>], visitor: &Visitor) -> Markup {
+pub(super) fn section(found: &[Found<'_>], visitor: &Visitor) -> Html {
     // The fold takes a line itself.
     let (first, rest) = found.split_at(if found.len() > MAX_LINES { MAX_LINES - 1 } else { found.len() });
     let list = |found: &[Found<'_>]| html! { ul.finds { @for (finding, queue) in found { (line(finding, *queue, visitor)) } } };
@@ -69,7 +69,7 @@ pub(super) fn section(found: &[Found<'_>], visitor: &Visitor) -> Markup {
 }
 
 /// Renders a finding as one line, which unfolds to its whole text and its fix.
-fn line(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
+fn line(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Html {
     let control = control(finding, queue, visitor);
     // The page of the schedules cannot fix all of their problems.
     let remedy = finding.remedy.as_ref().filter(|_| control.is_none() || is_about_schedule(finding));
@@ -102,7 +102,7 @@ fn is_about_schedule(finding: &Diagnosis) -> bool {
 }
 
 /// Renders a notice in place of findings that are unknown.
-pub(super) fn unknown() -> Markup {
+pub(super) fn unknown() -> Html {
     html! {
         p.why #findings { "Other issues are unknown, because the checks failed or are still running. For details, run: " (command("vtq doctor")) }
     }
@@ -133,21 +133,21 @@ fn description(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Vis
 }
 
 /// Names the key that a finding is about, if the visitor may read it.
-fn key(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
+fn key(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Html {
     let key = queue
         .and_then(|queue| visitor.access.reveal(queue.name(), &[]).text(Field::Key, finding.key.as_deref()));
     html! { @if let Some(key) = key { ". Key: " bdi.m { (cut(key, 100)) } } }
 }
 
 /// Quotes the error of an unavailable handler, if the visitor may read it. Its queue may be healthy, and then shows none.
-fn handler_error(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Markup {
+fn handler_error(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Html {
     let error = finding.error_message.as_deref().filter(|_| finding.code == "queue.handler_unavailable");
     let error = queue.and_then(|queue| visitor.access.reveal(queue.name(), &[]).text(Field::Error, error));
     html! { @if let Some(error) = error { ". Last error: " bdi { (cut(&vtq::error_summary(error), 200)) } } }
 }
 
 /// Returns the link or button that leads to the fix.
-fn control(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Option<Markup> {
+fn control(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> Option<Html> {
     let link = |url: &str, text: &str| Some(html! { a.btn.quiet href=(url) { (text) } });
     let name = queue.map(QueueSnapshot::name);
     let is_paused = queue.is_some_and(|queue| queue.metrics.is_paused || queue.metrics.is_partially_paused);

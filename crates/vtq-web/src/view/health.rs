@@ -1,6 +1,6 @@
 //! Describes a queue's health.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{HealthState, QueueHealth};
 
 use super::error_text::{cut, name};
@@ -9,7 +9,7 @@ use crate::watch::QueueSnapshot;
 use crate::words::{capitalize, pluralize};
 
 /// Renders the table cell with the state of a queue.
-pub(super) fn cell(queue: &QueueSnapshot, visitor: &Visitor) -> Markup {
+pub(super) fn cell(queue: &QueueSnapshot, visitor: &Visitor) -> Html {
     let health = &queue.health;
     let class = match health.state {
         HealthState::Healthy => "why g",
@@ -82,7 +82,7 @@ pub(super) fn advises_pause(queue: &QueueSnapshot) -> bool {
 }
 
 /// Returns the cause of a problem and the last error as sentences. It is empty if the queue has no problem.
-pub(super) fn explanation(health: &QueueHealth, visitor: &Visitor) -> Markup {
+pub(super) fn explanation(health: &QueueHealth, visitor: &Visitor) -> Html {
     html! {
         @if let Some(detail) = detail(health).filter(|_| health.needs_attention()) { (capitalize(&detail)) ". " }
         @if let Some(error) = last_error(health, visitor) { "The last error was “" bdi { (error) } "”. " }

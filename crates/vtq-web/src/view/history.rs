@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use vtq::admin::Figures;
 
@@ -40,7 +40,7 @@ pub(super) fn url(queue: &str, period: Period, sort: &str) -> String {
 }
 
 /// Renders the links that select a period.
-fn choices(queue: &str, selection: &Selection) -> Markup {
+fn choices(queue: &str, selection: &Selection) -> Html {
     html! {
         p.choices {
             @for period in PERIODS {
@@ -78,9 +78,9 @@ pub(super) fn section(
     queue: &str,
     history: &History,
     selection: &Selection,
-    totals: &Markup,
+    totals: &Html,
     visitor: &Visitor,
-) -> Markup {
+) -> Html {
     html! {
         section #history {
             div.heading {
@@ -134,7 +134,7 @@ fn charts(history: &History, period: Period) -> [Chart; 4] {
 }
 
 impl Chart {
-    fn render(&self, visitor: &Visitor) -> Markup {
+    fn render(&self, visitor: &Visitor) -> Html {
         let most = self.series.iter().flat_map(|series| series.values.iter().flatten()).max();
         html! {
             figure id=(self.id) {
@@ -150,7 +150,7 @@ impl Chart {
         }
     }
 
-    fn plot(&self, most: u64, visitor: &Visitor) -> Markup {
+    fn plot(&self, most: u64, visitor: &Visitor) -> Html {
         let (spacing, step_ct) = (self.spacing(most), self.times.len());
         html! {
             div.trend role="img" aria-label=(format!("{}. The highest value is {}.", self.title, self.text(most))) {

@@ -1,6 +1,6 @@
 //! The unique, group and exclusive keys that are in use in a queue.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::KeyInUse;
 
 use super::error_text::cut;
@@ -37,7 +37,7 @@ pub(crate) fn view(queue: &str, wanted: Option<&str>, keys: &[KeyInUse], visitor
     View { is_live: false, ..View::new(title, body, format!("vtq keys {queue}{argument}")) }
 }
 
-fn row(queue: &str, key: &KeyInUse, visitor: &Visitor) -> Markup {
+fn row(queue: &str, key: &KeyInUse, visitor: &Visitor) -> Html {
     let list = Search::new(Some(queue), key.state.as_deref().filter(|state| *state == "done"));
     html! {
         tr {

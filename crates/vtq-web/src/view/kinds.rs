@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{KindFigures, KindRunTime, Percentiles};
 
 use super::Visitor;
@@ -58,7 +58,7 @@ fn are_all_dead(queue: &QueueSnapshot) -> bool {
 }
 
 /// Renders links to the lists in which a failing kind's jobs can be retried, cancelled or moved, and to its last error.
-pub(super) fn actions(queue: &QueueSnapshot, kind: &str) -> Markup {
+pub(super) fn actions(queue: &QueueSnapshot, kind: &str) -> Html {
     let (name, failing) = (queue.name(), &queue.health.failing_kinds);
     html! {
         a.btn.quiet[are_all_dead(queue)] href=(messages_url(name, kind)) { "View jobs of this kind" }
@@ -78,7 +78,7 @@ pub(super) fn table(
     statistics: &History,
     selection: &Selection,
     visitor: &Visitor,
-) -> Markup {
+) -> Html {
     // The kinds are ordered by name and the sorts are stable, so ties stay in that order.
     let mut kinds: Vec<&KindFigures> = statistics.kinds.iter().collect();
     match COLUMNS.iter().find(|(value, ..)| *value == selection.sort) {
@@ -131,7 +131,7 @@ fn is_failing(queue: &QueueSnapshot, kind: &KindFigures) -> bool {
 }
 
 /// Draws the mean run time of one kind over the period. Each kind has its own scale, which starts at zero.
-fn run_time_chart(times: &[&KindRunTime], period: Period, visitor: &Visitor) -> Markup {
+fn run_time_chart(times: &[&KindRunTime], period: Period, visitor: &Visitor) -> Html {
     let (Some(last), Some(top)) = (times.last(), times.iter().map(|time| time.mean).max()) else {
         return html! {};
     };
@@ -151,7 +151,7 @@ fn run_time_chart(times: &[&KindRunTime], period: Period, visitor: &Visitor) -> 
     }
 }
 
-fn row(queue: &QueueSnapshot, figures: &KindFigures, chart: &Markup) -> Markup {
+fn row(queue: &QueueSnapshot, figures: &KindFigures, chart: &Html) -> Html {
     html! {
         tr {
             td {
@@ -171,7 +171,7 @@ fn row(queue: &QueueSnapshot, figures: &KindFigures, chart: &Markup) -> Markup {
 }
 
 /// Renders the cells of `COLUMNS`.
-fn cells([done, failed, dead]: [u64; 3], waited: Option<Percentiles>, ran: Option<Percentiles>) -> Markup {
+fn cells([done, failed, dead]: [u64; 3], waited: Option<Percentiles>, ran: Option<Percentiles>) -> Html {
     let rate = failure_rate(done, failed + dead);
     html! {
         (number(done, "completed", "")) (number(failed, "failed", "retry")) (number(dead, "dead-lettered", "dead"))
@@ -183,13 +183,13 @@ fn cells([done, failed, dead]: [u64; 3], waited: Option<Percentiles>, ran: Optio
 }
 
 /// Renders the cell of a count. `tone` is its class unless it is zero.
-fn number(number: u64, name: &str, tone: &str) -> Markup {
+fn number(number: u64, name: &str, tone: &str) -> Html {
     let class = if number == 0 { "n z" } else { "n" };
     html! { td class=(class) data-l=(name) { span class=[(number > 0).then_some(tone)] { (count(number)) } } }
 }
 
 /// Renders the cells for the median and the 95th percentile.
-fn durations(durations: Option<Percentiles>, name: &str) -> Markup {
+fn durations(durations: Option<Percentiles>, name: &str) -> Html {
     let shown = |part: fn(Percentiles) -> std::time::Duration| {
         durations.map_or_else(|| "–".to_owned(), |durations| duration(part(durations)))
     };

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use chrono::{DateTime, Utc};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use vtq::admin::{Attempt, Scope, step_advice};
 use vtq::results::{JobResult, ResultState};
@@ -148,7 +148,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
     }
 }
 
-fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
+fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Html {
     let for_family = data.family.retry_button(visitor);
     let button = |action: Action, path: &str, text: &str, is_main: bool, command: &str| {
         let is_main = is_main && for_family.is_none();
@@ -244,7 +244,7 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Markup {
 }
 
 /// Renders the stored fields that the sentences above them do not state.
-fn details(data: &PageData<'_>, visitor: &Visitor) -> Markup {
+fn details(data: &PageData<'_>, visitor: &Visitor) -> Html {
     let keys = [("Unique key", "unique_key"), ("Group", "group_key"), ("Exclusive key", "exclusive_key")];
     let times = [("Expires", "expires_at"), ("Retried until", "retry_until")];
     let max_attempts = data.facts["policy"]["max_attempts"]["value"].as_u64();
@@ -346,7 +346,7 @@ fn explained_times(data: &PageData<'_>) -> Vec<DateTime<Utc>> {
     times
 }
 
-fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
+fn lead(data: &PageData<'_>, visitor: &Visitor) -> Html {
     let (clock, facts) = (&visitor.clock, data.facts);
     let (holder, operation) = (&facts["holder"], &facts["operation"]);
     let worker =
@@ -381,7 +381,7 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     }
 }
 
-fn cause_of_death(data: &PageData<'_>) -> Markup {
+fn cause_of_death(data: &PageData<'_>) -> Html {
     let errors: Vec<String> = data.attempts.iter().filter_map(|attempt| error(data, attempt)).collect();
     let span = data
         .attempts
@@ -404,7 +404,7 @@ fn cause_of_death(data: &PageData<'_>) -> Markup {
 }
 
 /// Renders the progress that the running handler has reported.
-fn progress(reported: &Value, visitor: &Visitor) -> Markup {
+fn progress(reported: &Value, visitor: &Visitor) -> Html {
     let percent = reported["percent"].as_f64();
     let note = reported["note"].as_str();
     let at = reported["reported_at"].as_str().and_then(|at| at.parse().ok());
@@ -429,7 +429,7 @@ fn error(data: &PageData<'_>, attempt: &Attempt) -> Option<String> {
 }
 
 /// Renders all that is stored of an error, if that is more than its summary.
-fn whole_error(data: &PageData<'_>, message: Option<&str>, detail: Option<&str>, is_open: bool) -> Markup {
+fn whole_error(data: &PageData<'_>, message: Option<&str>, detail: Option<&str>, is_open: bool) -> Html {
     let is_long = |text: &&str| vtq::error_summary(text) != text.trim() || text.chars().count() > MAX_SUMMARY;
     let texts: Vec<&str> =
         data.error_text(message).filter(is_long).into_iter().chain(data.error_text(detail)).collect();
@@ -446,7 +446,7 @@ fn begins(attempt: &Attempt) -> DateTime<Utc> {
 }
 
 /// Draws the deliveries on a time axis, which makes the backoff visible.
-fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
+fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Html {
     let (Some(first), Some(last)) = (attempts.first(), attempts.last()) else { return html! {} };
     let whole = (begins(last) - begins(first)).num_milliseconds().max(1) as f64;
     let position =
@@ -485,12 +485,12 @@ fn timeline(attempts: &[Attempt], is_dead: bool, visitor: &Visitor) -> Markup {
     }
 }
 
-fn history(data: &PageData<'_>, visitor: &Visitor) -> Markup {
+fn history(data: &PageData<'_>, visitor: &Visitor) -> Html {
     let clock = &visitor.clock;
     let sent = data
         .timestamp("enqueued_at")
         .or_else(|| data.letter("enqueued_at").and_then(Value::as_str).and_then(|text| text.parse().ok()));
-    let line = |at: DateTime<Utc>, text: Markup, who: &str, more: Markup| {
+    let line = |at: DateTime<Utc>, text: Html, who: &str, more: Html| {
         html! { li { time datetime=(at.to_rfc3339()) title=(at.to_rfc3339()) { (clock.to_the_millisecond(at)) } p { (text) } span.w { (worker_name(who)) } (more) } }
     };
     let is_same_error = |pair: &[Attempt]| {

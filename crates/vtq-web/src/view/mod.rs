@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use vtq::admin::Scope;
 
 use crate::access::{Access, Kind};
@@ -89,7 +89,7 @@ pub(crate) struct View {
     /// The main heading, which is also the title of the browser tab.
     pub(crate) title: String,
     pub(crate) tab: Tab,
-    pub(crate) body: Markup,
+    pub(crate) body: Html,
     /// The equivalent CLI command. It is empty if there is none.
     pub(crate) command: String,
     /// When the displayed snapshot was taken.
@@ -100,13 +100,13 @@ pub(crate) struct View {
 
 impl View {
     /// Creates a view under "Overview" that the script refreshes, and that shows no snapshot.
-    pub(crate) fn new(title: String, body: Markup, command: impl Into<String>) -> Self {
+    pub(crate) fn new(title: String, body: Html, command: impl Into<String>) -> Self {
         Self { title, tab: Tab::Now, body, command: command.into(), as_of: None, is_live: true }
     }
 }
 
 /// Adds the header and footer to a view. With `is_unavailable`, everything but the headline is greyed out.
-pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailable: bool) -> Markup {
+pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailable: bool) -> Html {
     let link = |tab: Tab, path: &str, name: &str| {
         html! { a href=(path) aria-current=[(view.tab == tab).then_some("page")] { (name) } }
     };
@@ -118,7 +118,7 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (view.title) " – vtq" }
                 link rel="icon" href=(ICON);
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
                 header.top {
@@ -168,14 +168,14 @@ pub(crate) fn frame(view: &View, database: &str, visitor: &Visitor, is_unavailab
                     }
                 }
                 (identity(&visitor.access))
-                script { (PreEscaped(SCRIPT)) }
+                script { (Html::from_already_escaped_const(SCRIPT)) }
             }
         }
     }
 }
 
 /// Names the visitor. The user of a proxy signs out at the proxy.
-fn identity(access: &Access) -> Markup {
+fn identity(access: &Access) -> Html {
     html! {
         @if access.kind() != Kind::Anonymous {
             footer.who {
@@ -189,12 +189,12 @@ fn identity(access: &Access) -> Markup {
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Cpath d='M1.5 2v12M4 2v12M8 2v12M14.5 2v12' stroke='%23c0261f' stroke-width='1.8'/%3E%3C/svg%3E";
 
 /// Renders the name of a queue as a link to its page.
-fn queue_link(queue: &str) -> Markup {
+fn queue_link(queue: &str) -> Html {
     html! { a.m href=(format!("/q/{queue}")) { (queue) } }
 }
 
 /// Names a batch. A token that is limited to some queues cannot open its page, so it gets no link.
-fn batch_link(id: i64, visitor: &Visitor) -> Markup {
+fn batch_link(id: i64, visitor: &Visitor) -> Html {
     html! {
         @if visitor.access.queues().is_none() { a href=(format!("/batches/{id}")) { "batch " (id) } }
         @else { "batch " (id) }
@@ -202,17 +202,17 @@ fn batch_link(id: i64, visitor: &Visitor) -> Markup {
 }
 
 /// Renders the beginning of the breadcrumbs of a page below a queue: `Overview / orders`.
-fn crumbs(queue: &str) -> Markup {
+fn crumbs(queue: &str) -> Html {
     html! { a href="/" { "Overview" } " / " (queue_link(queue)) }
 }
 
 /// Renders a command as a button that copies it.
-fn command(text: &str) -> Markup {
+fn command(text: &str) -> Html {
     html! { button.cmd type="button" { (text) } }
 }
 
 /// Renders a numeric table cell. A zero is dimmed.
-fn cell(number: Option<u64>, label: &str, class: Option<&str>) -> Markup {
+fn cell(number: Option<u64>, label: &str, class: Option<&str>) -> Html {
     let text = number.map_or_else(|| "–".to_owned(), crate::words::count);
     let tone = if number.unwrap_or(0) == 0 { "z" } else { class.unwrap_or_default() };
     html! { td class=(format!("n {tone}")) data-l=(label) { (text) } }
@@ -229,7 +229,7 @@ fn were(messages: u64) -> String {
 }
 
 /// Renders an action button, or the equivalent command if the action is not offered.
-fn act_button(action: &str, text: &str, is_main: bool, says: &str, is_offered: bool) -> Markup {
+fn act_button(action: &str, text: &str, is_main: bool, says: &str, is_offered: bool) -> Html {
     html! {
         @if is_offered {
             form method="post" action=(action) { button.btn.quiet[!is_main] { (text) } }
@@ -239,7 +239,7 @@ fn act_button(action: &str, text: &str, is_main: bool, says: &str, is_offered: b
     }
 }
 
-fn pause_button(queue: &str, is_main: bool, visitor: &Visitor) -> Markup {
+fn pause_button(queue: &str, is_main: bool, visitor: &Visitor) -> Html {
     let command = format!("vtq pause {queue} --reason {}", vtq::shell_word(PAUSE_REASON));
     act_button(
         &format!("/q/{queue}/pause"),

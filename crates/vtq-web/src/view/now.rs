@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{Diagnosis, HealthState};
 
 use super::error_text::{class_prefix, with_class, with_errors};
@@ -170,7 +170,7 @@ fn describe(
     snapshot: &Snapshot,
     data: &PageData<'_>,
     visitor: &Visitor,
-) -> (String, Markup, Option<Markup>) {
+) -> (String, Html, Option<Html>) {
     let clock = &visitor.clock;
     let link = |queue: &QueueSnapshot| html! { a href=(format!("/q/{}", queue.name())) { (queue.name()) } };
     let class = class_prefix(headline.error_class());
@@ -307,18 +307,18 @@ fn describe(
     }
 }
 
-fn plain(title: String) -> (String, Markup, Option<Markup>) {
+fn plain(title: String) -> (String, Html, Option<Html>) {
     let head = html! { h1 { (title) } };
     (title, head, None)
 }
 
 /// Renders the explanation of a headline, which is folded at first.
-fn advice(text: &Markup) -> Markup {
+fn advice(text: &Html) -> Html {
     html! { details #advice { summary { "Details" } p.lead { (text) } } }
 }
 
 /// Describes the dead letters and errors of an ongoing outage.
-fn impact(queue: &QueueSnapshot, outage: &Outage, visitor: &Visitor) -> Markup {
+fn impact(queue: &QueueSnapshot, outage: &Outage, visitor: &Visitor) -> Html {
     html! {
         @if outage.died > 0 {
             b { (pluralize(outage.died, "message")) " dead-lettered so far" }

@@ -1,6 +1,6 @@
 //! The payload, the headers and the result of a message. They are sent to the browser only on request.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::value::RawValue;
 use vtq::admin::mask_secrets;
 
@@ -63,7 +63,7 @@ fn indented(json: &str) -> String {
 }
 
 /// Renders the contents of the message `name`, or a link that requests them. `noun` names what it has.
-pub(super) fn section(name: &str, noun: &str, contents: Option<&Contents>, visitor: &Visitor) -> Markup {
+pub(super) fn section(name: &str, noun: &str, contents: Option<&Contents>, visitor: &Visitor) -> Html {
     let link = |Mode { is_revealed, is_whole }, text: &str| {
         let (mode, size) =
             (if is_revealed { "reveal" } else { "show" }, if is_whole { "&size=all" } else { "" });

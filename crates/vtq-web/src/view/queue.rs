@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 use vtq::Backoff;
 use vtq::admin::{Act, ShardDifference};
@@ -110,7 +110,7 @@ fn lead(queue: &QueueSnapshot) -> String {
 }
 
 /// Lists the operations of the last day, each with an undo button.
-fn recent_acts(queue: &str, acts: &[Act], foreign_acts: &[i64], visitor: &Visitor) -> Markup {
+fn recent_acts(queue: &str, acts: &[Act], foreign_acts: &[i64], visitor: &Visitor) -> Html {
     html! {
         @if !acts.is_empty() {
             section #acts {
@@ -145,7 +145,7 @@ fn describe_act(act: &Act) -> String {
 }
 
 /// Draws the state diagram with a count for each state. The counts link to the messages.
-fn flow(queue: &QueueSnapshot, not_due: u64) -> Markup {
+fn flow(queue: &QueueSnapshot, not_due: u64) -> Html {
     let metrics = &queue.metrics;
     let shown = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), count);
     let done = queue.done_last_minute();
@@ -184,7 +184,7 @@ fn flow(queue: &QueueSnapshot, not_due: u64) -> Markup {
     }
 }
 
-fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Markup {
+fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Html {
     let Some(options) = data.options else { return html! { p.why { "The settings could not be loaded." } } };
     let row = |(name, value): (&String, &Value)| html! { dt.m { (name) } dd { (setting(name, value)) } };
     let mut others: Vec<_> =

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use vtq::admin::HealthState;
 
@@ -88,7 +88,7 @@ impl Selection {
     }
 
     /// Renders a column heading as a link that sorts by it.
-    fn heading(&self, sort: &str, label: &str, is_numeric: bool) -> Markup {
+    fn heading(&self, sort: &str, label: &str, is_numeric: bool) -> Html {
         let mut params =
             Params::default().with("name", &self.name).with("show", &self.show).with("sort", sort);
         params.0.retain(|(_, value)| !value.is_empty());
@@ -122,7 +122,7 @@ fn queued(queue: &QueueSnapshot) -> u64 {
 }
 
 /// `aside` is shown beside the heading.
-pub(super) fn section(rows: &[Row<'_>], selection: &Selection, aside: &Markup, visitor: &Visitor) -> Markup {
+pub(super) fn section(rows: &[Row<'_>], selection: &Selection, aside: &Html, visitor: &Visitor) -> Html {
     let (queues, all) = (selection.apply(rows), rows.len());
     html! {
         section #queues {
@@ -147,7 +147,7 @@ pub(super) fn section(rows: &[Row<'_>], selection: &Selection, aside: &Markup, v
     }
 }
 
-fn form(selection: &Selection) -> Markup {
+fn form(selection: &Selection) -> Html {
     html! {
         form.inline #queue-filter action="/#queues" {
             input type="search" name="name" value=(selection.name) placeholder="Filter by name" aria-label="Filter by name" autocomplete="off" autocapitalize="off";
@@ -165,7 +165,7 @@ fn form(selection: &Selection) -> Markup {
     }
 }
 
-fn row(row: &Row<'_>, visitor: &Visitor) -> Markup {
+fn row(row: &Row<'_>, visitor: &Visitor) -> Html {
     let Row { queue, completed, .. } = row;
     let is_estimated = completed.as_ref().is_some_and(|completed| completed.is_estimated);
     let minutes = completed.as_ref().map_or(&[0; HOUR], |completed| &completed.minutes);

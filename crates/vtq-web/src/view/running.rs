@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::RunningMessage;
 
 use super::Visitor;
@@ -24,7 +24,7 @@ fn long_running<'a>(running: Option<&'a Running>, visitor: &Visitor) -> &'a [Job
 }
 
 /// Renders a link to the overview's list of long jobs, which many queues push off the screen.
-pub(super) fn link_to_long_jobs(running: Option<&Running>, visitor: &Visitor) -> Markup {
+pub(super) fn link_to_long_jobs(running: Option<&Running>, visitor: &Visitor) -> Html {
     html! {
         @if let Some((_, job)) = long_running(running, visitor).first() {
             a.why href="#running" { "Longest running job: " (duration(visitor.clock.since(job.started_at))) }
@@ -33,25 +33,25 @@ pub(super) fn link_to_long_jobs(running: Option<&Running>, visitor: &Visitor) ->
 }
 
 /// Renders the jobs that have run for over a minute.
-pub(super) fn on_overview(running: Option<&Running>, visitor: &Visitor) -> Markup {
+pub(super) fn on_overview(running: Option<&Running>, visitor: &Visitor) -> Html {
     let long = long_running(running, visitor);
     let more = html! { a href="/workers#running" { "All running jobs" } };
     section("Running for over a minute", &long[..long.len().min(FEW)], &more, visitor)
 }
 
-pub(super) fn of_queue(queue: &str, running: Option<&Running>, visitor: &Visitor) -> Markup {
+pub(super) fn of_queue(queue: &str, running: Option<&Running>, visitor: &Visitor) -> Html {
     let all = running.map_or(&[][..], Vec::as_slice);
     let more = html! { @if all.len() > FEW { a href=(format!("/q/{queue}/messages?state=in_flight")) { "All messages in flight" } } };
     section("Running, longest first", &all[..all.len().min(FEW)], &more, visitor)
 }
 
-pub(super) fn of_workers(running: Option<&Running>, visitor: &Visitor) -> Markup {
+pub(super) fn of_workers(running: Option<&Running>, visitor: &Visitor) -> Html {
     let all = running.map_or(&[][..], Vec::as_slice);
     let more = html! { @if all.len() == usize::from(MAX_RUNNING) { "Only the first " (MAX_RUNNING) " are listed." } };
     section("Running, longest first", all, &more, visitor)
 }
 
-fn section(heading: &str, jobs: &[Job], more: &Markup, visitor: &Visitor) -> Markup {
+fn section(heading: &str, jobs: &[Job], more: &Html, visitor: &Visitor) -> Html {
     html! {
         @if !jobs.is_empty() {
             section #running {
@@ -65,7 +65,7 @@ fn section(heading: &str, jobs: &[Job], more: &Markup, visitor: &Visitor) -> Mar
     }
 }
 
-fn row(queue: &str, job: &RunningMessage, visitor: &Visitor) -> Markup {
+fn row(queue: &str, job: &RunningMessage, visitor: &Visitor) -> Html {
     let ids = [job.id];
     let note = visitor.access.reveal(queue, &ids).text(Field::ProgressNote, job.note.as_deref());
     html! {

@@ -3,7 +3,7 @@
 pub(crate) mod parts;
 pub(crate) mod runs;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::schedule::{ScheduleInfo, ScheduleOutcome, ScheduleState};
 
 use self::parts::{buttons, is_late, next_run, page_of, selection, sent_notice, state};
@@ -63,7 +63,7 @@ fn matching<'a>(schedules: &'a [Row], params: &Params, clock: &Clock) -> Vec<&'a
 }
 
 /// Renders the filter and one page of its matches. A page beyond the end shows the last one.
-fn list(matches: &[&Row], params: &Params, visitor: &Visitor) -> Markup {
+fn list(matches: &[&Row], params: &Params, visitor: &Visitor) -> Html {
     let last_page = matches.len().div_ceil(PAGE_SIZE).max(1);
     let page = params.get("page").and_then(|page| page.parse().ok()).unwrap_or(1_usize).clamp(1, last_page);
     let (start, end) = ((page - 1) * PAGE_SIZE, matches.len().min(page * PAGE_SIZE));
@@ -102,7 +102,7 @@ fn list(matches: &[&Row], params: &Params, visitor: &Visitor) -> Markup {
     }
 }
 
-fn row((schedule, last): &Row, params: &Params, visitor: &Visitor) -> Markup {
+fn row((schedule, last): &Row, params: &Params, visitor: &Visitor) -> Html {
     let clock = &visitor.clock;
     let next = next_run(schedule, clock);
     html! {

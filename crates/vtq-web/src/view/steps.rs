@@ -1,7 +1,7 @@
 //! The steps of a message as a timeline, and the forms that act on one of them.
 
 use chrono::{DateTime, Utc};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::{Visitor, command, error_text};
@@ -11,7 +11,7 @@ use crate::words::{count, duration};
 const MAX_SHOWN: usize = 50;
 
 /// Renders the key `steps` of `vtq.explain` for the message `name`. It has no text that the visitor may not see.
-pub(super) fn section(name: &str, steps: &[Value], is_whole: bool, visitor: &Visitor) -> Markup {
+pub(super) fn section(name: &str, steps: &[Value], is_whole: bool, visitor: &Visitor) -> Html {
     // Unfinished steps are shown in preference to recent ones.
     let mut shown: Vec<usize> = (0..steps.len()).rev().collect();
     shown.sort_by_key(|&place| steps[place]["state"] == "done");
@@ -34,7 +34,7 @@ pub(super) fn section(name: &str, steps: &[Value], is_whole: bool, visitor: &Vis
 }
 
 /// Renders a form for each signal that the message `name` waits for. Without read access, the visitor types its name.
-pub(super) fn signal_forms(name: &str, steps: &[Value], is_offered: bool) -> Markup {
+pub(super) fn signal_forms(name: &str, steps: &[Value], is_offered: bool) -> Html {
     let awaited = steps.iter().filter(|step| step["kind"] == "signal" && step["state"] == "open");
     let mut signals: Vec<Option<&str>> = awaited.map(|step| step["name"].as_str()).take(MAX_SHOWN).collect();
     signals.dedup();
@@ -57,7 +57,7 @@ pub(super) fn signal_forms(name: &str, steps: &[Value], is_offered: bool) -> Mar
 }
 
 /// Renders the form that leads to a retry of the dead letter `name` from a saved step. The names need read access.
-pub(super) fn retry_form(name: &str, steps: &[Value]) -> Markup {
+pub(super) fn retry_form(name: &str, steps: &[Value]) -> Html {
     let saved = steps.iter().filter(|step| step["is_unsaved"] != true);
     let names: Vec<&str> = saved.rev().filter_map(|step| step["name"].as_str()).collect();
     html! {
@@ -74,7 +74,7 @@ pub(super) fn retry_form(name: &str, steps: &[Value]) -> Markup {
     }
 }
 
-fn line(step: &Value, number: usize, visitor: &Visitor) -> Markup {
+fn line(step: &Value, number: usize, visitor: &Visitor) -> Html {
     let clock = &visitor.clock;
     let time = |key: &str| step[key].as_str()?.parse::<DateTime<Utc>>().ok();
     let (kind, state) =

@@ -1,6 +1,6 @@
 //! Why messages are not running: the counts on a queue's page, and the words for a list.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::WaitCount;
 
 use super::Visitor;
@@ -19,12 +19,7 @@ fn is_news(reason: &str) -> bool {
 }
 
 /// Renders the state of a message, or the reason why it is not running if that says more.
-pub(super) fn state(
-    state: &str,
-    reason: Option<&str>,
-    step_kind: Option<&str>,
-    step: Option<&str>,
-) -> Markup {
+pub(super) fn state(state: &str, reason: Option<&str>, step_kind: Option<&str>, step: Option<&str>) -> Html {
     match reason.filter(|reason| is_news(reason)) {
         Some(reason) => html! { (words(reason, step_kind)) (step_name(step)) },
         None if reason == Some("delayed") => html! { "delayed" },
@@ -47,7 +42,7 @@ pub(super) fn status(
     reason: Option<&str>,
     step_kind: Option<&str>,
     step: Option<&str>,
-) -> Markup {
+) -> Html {
     match (location, reason) {
         ("live", Some("worker")) => html! { "ready" },
         ("live", Some("sweep")) => html! { "about to leave the queue" },
@@ -77,12 +72,12 @@ fn words<'a>(reason: &'a str, step_kind: Option<&str>) -> &'a str {
     }
 }
 
-fn step_name(step: Option<&str>) -> Markup {
+fn step_name(step: Option<&str>) -> Html {
     html! { @if let Some(step) = step { ": " bdi.m { (cut(step, 60)) } } }
 }
 
 /// Renders the counts that the state diagram does not have. Each links to its messages.
-pub(super) fn section(queue: &str, counts: &[WaitCount], visitor: &Visitor) -> Markup {
+pub(super) fn section(queue: &str, counts: &[WaitCount], visitor: &Visitor) -> Html {
     let (suspended, others): (Vec<_>, Vec<_>) =
         counts.iter().filter(|one| is_news(&one.wait_reason)).partition(|one| one.step.is_some());
     let all_suspended = Search::new(Some(queue), None).with("wait_reason", "suspended");
@@ -104,7 +99,7 @@ pub(super) fn section(queue: &str, counts: &[WaitCount], visitor: &Visitor) -> M
     }
 }
 
-fn row(queue: &str, one: &WaitCount, visitor: &Visitor) -> Markup {
+fn row(queue: &str, one: &WaitCount, visitor: &Visitor) -> Html {
     let step = visitor.access.reveal(queue, &[]).text(Field::Key, one.step.as_deref());
     let list = Search::new(Some(queue), None)
         .with("wait_reason", &one.wait_reason)

@@ -1,6 +1,6 @@
 //! The list of workers.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::admin::{WorkerInfo, WorkerState};
 
 use super::{Tab, View, Visitor};
@@ -42,7 +42,7 @@ pub(crate) fn view(workers: &[WorkerInfo], jobs: Option<&Running>, visitor: &Vis
 }
 
 /// Renders the stuck handlers of one queue or of all, if there are any.
-pub(super) fn stuck_handlers(workers: &[&WorkerInfo], queue: Option<&str>, visitor: &Visitor) -> Markup {
+pub(super) fn stuck_handlers(workers: &[&WorkerInfo], queue: Option<&str>, visitor: &Visitor) -> Html {
     let all =
         workers.iter().flat_map(|worker| worker.stuck_handlers.iter().map(move |handler| (worker, handler)));
     let stuck: Vec<_> = all.filter(|(_, handler)| queue.is_none_or(|queue| queue == handler.queue)).collect();
@@ -71,7 +71,7 @@ pub(super) fn stuck_handlers(workers: &[&WorkerInfo], queue: Option<&str>, visit
 }
 
 /// Renders one row per worker. `serves` adds a column with its queues.
-pub(super) fn table(workers: &[&WorkerInfo], serves: bool, visitor: &Visitor) -> Markup {
+pub(super) fn table(workers: &[&WorkerInfo], serves: bool, visitor: &Visitor) -> Html {
     if workers.is_empty() {
         return html! { p.why { "No registered workers. SQL workers are listed only if they set vtq.worker." } };
     }

@@ -44,7 +44,7 @@ impl Names {
     /// Records the major version of a server that accepted a connection. 0 means that it reported none.
     pub(super) fn met(&self, release: u32) {
         let oldest = |known: u32| [known, release].into_iter().filter(|one| *one > 0).min();
-        let _ = self.server_version.fetch_update(Ordering::Relaxed, Ordering::Relaxed, oldest);
+        let _ = self.server_version.try_update(Ordering::Relaxed, Ordering::Relaxed, oldest);
     }
 
     /// Records a statement, and returns whether it has run before.

@@ -87,7 +87,14 @@ impl Expression {
             [_, hours, _, _, _] | [_, _, hours, ..] => !hours.contains('*'),
             _ => false,
         };
-        Self { plain: text.into(), needs_both_days: false, names_hours }
+        // As in `Field::year`, a step counts from the year 1. `croner` would count from 0.
+        let plain = match fields.as_slice() {
+            [earlier @ .., year] if earlier.len() == 6 => {
+                format!("{} {}", earlier.join(" "), year.replace("*/", "1-5000/"))
+            }
+            _ => text.into(),
+        };
+        Self { plain, needs_both_days: false, names_hours }
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn run(
     database: &mut Database,
     seed: u64,
     step_ct: usize,
-) -> Result<BTreeSet<String>, Failure> {
+) -> Result<BTreeSet<String>, Box<Failure>> {
     run_with_restores(database, seed, step_ct, 0).await
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn run_with_restores(
     seed: u64,
     step_ct: usize,
     restore_ct: usize,
-) -> Result<BTreeSet<String>, Failure> {
+) -> Result<BTreeSet<String>, Box<Failure>> {
     let mut random = StdRng::seed_from_u64(seed);
     let mut restores: BTreeSet<usize> =
         (0..restore_ct).map(|_| random.random_range(step_ct / 4..step_ct)).collect();
@@ -60,7 +60,9 @@ pub(super) async fn run_with_restores(
     }
     match finish(&mut history, result).await {
         Ok(()) => Ok(history.writers),
-        Err(violation) => Err(Failure { seed, transcript: history.transcript, setup, steps, violation }),
+        Err(violation) => {
+            Err(Box::new(Failure { seed, transcript: history.transcript, setup, steps, violation }))
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Limits the reports of outcomes that are in progress.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,14 +34,8 @@ impl Default for Reports {
 impl Reports {
     /// Runs the report of a recorded outcome when its turn comes.
     pub(super) async fn run(&self, report: impl Future<Output = ()>) {
-        struct Counted<'a>(&'a watch::Sender<usize>);
-        impl Drop for Counted<'_> {
-            fn drop(&mut self) {
-                self.0.send_modify(|count| *count -= 1);
-            }
-        }
         self.in_progress.send_modify(|count| *count += 1);
-        let _counted = Counted(&self.in_progress);
+        let _counted = DropGuard::new(&self.in_progress, |counter| counter.send_modify(|count| *count -= 1));
         let _turn = self.running.acquire().await;
         report.await;
     }

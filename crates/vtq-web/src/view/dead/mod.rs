@@ -3,7 +3,7 @@
 mod data;
 mod steps;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::Reason;
 use vtq::admin::{Cause, step_advice};
 
@@ -89,7 +89,7 @@ fn title(data: &PageData<'_>) -> String {
 }
 
 /// Renders one cause in the list.
-fn entry(data: &PageData<'_>, cause: &Cause, label: &str, is_open: bool, visitor: &Visitor) -> Markup {
+fn entry(data: &PageData<'_>, cause: &Cause, label: &str, is_open: bool, visitor: &Visitor) -> Html {
     let clock = &visitor.clock;
     let mut minutes = [0; HOUR];
     for deaths in data.dlq_summary.deaths.iter().filter(|deaths| deaths.cause == cause.cause) {
@@ -138,7 +138,7 @@ fn why(cause: &Cause, dlq_summary: &DlqSummary) -> String {
 }
 
 /// Renders the expanded cause: its status, the fields that its messages have in common, and the available actions.
-fn open(data: &PageData<'_>, cause: &Cause, visitor: &Visitor) -> Markup {
+fn open(data: &PageData<'_>, cause: &Cause, visitor: &Visitor) -> Html {
     let redrive = data.redrive_of(cause);
     let (verdict, says) = verdict(data, cause, redrive, visitor);
     let (done, failed) = redrive.map_or((0, 0), |redrive| (redrive.status.done, redrive.status.failed));
@@ -162,7 +162,7 @@ fn open(data: &PageData<'_>, cause: &Cause, visitor: &Visitor) -> Markup {
 }
 
 /// Renders the purge form, in which the user confirms by typing the number of dead letters.
-fn purge(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Markup {
+fn purge(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Html {
     let name = data.queue.name();
     html! {
         @if visitor.may(Action::Undoable, name) && !redrive.is_some_and(|redrive| redrive.is_active() || redrive.phase == Phase::Done) {
@@ -241,7 +241,7 @@ fn verdict(
     }
 }
 
-fn such_as(data: &PageData<'_>, cause: &Cause, example: &Example) -> Markup {
+fn such_as(data: &PageData<'_>, cause: &Cause, example: &Example) -> Html {
     let name = data.queue.name();
     html! {
         @for (position, letter) in example.letters.iter().enumerate() {
@@ -255,7 +255,7 @@ fn such_as(data: &PageData<'_>, cause: &Cause, example: &Example) -> Markup {
 }
 
 /// Renders the field that distinguishes these dead letters from successful messages.
-fn common(queue: &str, example: &Example, visitor: &Visitor) -> Markup {
+fn common(queue: &str, example: &Example, visitor: &Visitor) -> Html {
     let Some(common) = example.common.first() else { return html! { "No common field found." } };
     let field = serde_json::json!({ &common.key: &common.value }).to_string();
     let kind = if common.part == "headers" { Field::Headers } else { Field::Payload };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::Reason;
 use vtq::admin::{Became, Cause, MessageOutcome};
 
@@ -16,12 +16,7 @@ use crate::words::{capitalize, count, duration, number, pluralize};
 const PACES: [u16; 3] = [10, 50, 200];
 const USUAL_PACE: u16 = 50;
 
-pub(super) fn both(
-    data: &PageData<'_>,
-    cause: &Cause,
-    redrive: Option<&Redrive>,
-    visitor: &Visitor,
-) -> Markup {
+pub(super) fn both(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Html {
     let name = data.queue.name();
     let (first, second) = match (data.other_redrive(cause), redrive) {
         (Some(other), _) => (after(name, other, visitor), None),
@@ -51,7 +46,7 @@ fn is_testing(redrive: &Redrive) -> bool {
 }
 
 /// Renders a redrive that is not limited to one cause, which only the CLI and SQL can start.
-pub(super) fn without_cause(data: &PageData<'_>, visitor: &Visitor) -> Markup {
+pub(super) fn without_cause(data: &PageData<'_>, visitor: &Visitor) -> Html {
     html! {
         @if let Some(redrive) = data.redrive.filter(|redrive| redrive.cause().is_none()) {
             div.step { b {} div { (progress(data, redrive, visitor)) } }
@@ -59,7 +54,7 @@ pub(super) fn without_cause(data: &PageData<'_>, visitor: &Visitor) -> Markup {
     }
 }
 
-fn by_command(queue: &str, cause: &Cause) -> Markup {
+fn by_command(queue: &str, cause: &Cause) -> Html {
     html! {
         h3 { "Retry a few first, then the rest" }
         p { "You have read-only access. Run this command instead:" }
@@ -67,7 +62,7 @@ fn by_command(queue: &str, cause: &Cause) -> Markup {
     }
 }
 
-fn after(queue: &str, other: &Redrive, visitor: &Visitor) -> Markup {
+fn after(queue: &str, other: &Redrive, visitor: &Visitor) -> Html {
     html! {
         h3 { "Another retry is in progress" }
         p {
@@ -80,7 +75,7 @@ fn after(queue: &str, other: &Redrive, visitor: &Visitor) -> Markup {
 }
 
 /// Wraps controls in a form that posts a redrive action. `cause` is the ID of the cause, or empty.
-fn form(data: &PageData<'_>, cause: &str, inner: &Markup) -> Markup {
+fn form(data: &PageData<'_>, cause: &str, inner: &Html) -> Html {
     html! {
         form method="post" action=(format!("/q/{}/dead?cause={cause}", data.queue.name())) data-step {
             input type="hidden" name="cause" value=(cause);
@@ -90,7 +85,7 @@ fn form(data: &PageData<'_>, cause: &str, inner: &Markup) -> Markup {
 }
 
 /// Renders the button that stops a redrive, or the equivalent command without write access.
-fn stop(data: &PageData<'_>, redrive: &Redrive, text: &str, visitor: &Visitor) -> Markup {
+fn stop(data: &PageData<'_>, redrive: &Redrive, text: &str, visitor: &Visitor) -> Html {
     match visitor.may(Action::Undoable, data.queue.name()) {
         true => form(data, redrive.cause_id(), &button("stop", text, false, Some("u"))),
         false => view::command(&format!("vtq dlq stop {}", data.queue.name())),
@@ -98,26 +93,26 @@ fn stop(data: &PageData<'_>, redrive: &Redrive, text: &str, visitor: &Visitor) -
 }
 
 /// Renders the button that starts a new trial, or the equivalent command without write access.
-fn try_again(data: &PageData<'_>, redrive: &Redrive, is_main: bool, visitor: &Visitor) -> Markup {
+fn try_again(data: &PageData<'_>, redrive: &Redrive, is_main: bool, visitor: &Visitor) -> Html {
     match redrive.cause() {
         Some(cause) if visitor.may(Action::Undoable, data.queue.name()) => {
             form(data, &cause.cause, &button("try", "Try again", is_main, Some("t")))
         }
         Some(cause) => view::command(&Trial(cause).command(data.queue.name())),
-        None => Markup::default(),
+        None => Html::default(),
     }
 }
 
-fn button(act: &str, text: &str, is_main: bool, key: Option<&str>) -> Markup {
+fn button(act: &str, text: &str, is_main: bool, key: Option<&str>) -> Html {
     html! { div.act { button.btn.quiet[!is_main] name="act" value=(act) data-key=[key] { (text) } } }
 }
 
 /// Renders the heading of the current step. It takes the focus, so that a stray Enter submits nothing.
-fn turn(text: &str) -> Markup {
+fn turn(text: &str) -> Html {
     html! { h3 data-turn tabindex="-1" { (text) } }
 }
 
-fn first_step(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Markup {
+fn first_step(data: &PageData<'_>, cause: &Cause, redrive: Option<&Redrive>, visitor: &Visitor) -> Html {
     let queue = data.queue;
     let qty = redrive.and_then(|redrive| redrive.status.trial).unwrap_or(Trial(cause).size().into());
     let many = number(qty);
@@ -179,7 +174,7 @@ fn why_it_waits(data: &PageData<'_>) -> String {
     }
 }
 
-fn trial_failed(redrive: &Redrive, visitor: &Visitor) -> Markup {
+fn trial_failed(redrive: &Redrive, visitor: &Visitor) -> Html {
     let last = redrive.tried.last();
     let again = last.map(|one| with_error(redrive, &one.outcome, visitor)).unwrap_or_default();
     let then = match last.map(Tried::became) {
@@ -205,8 +200,8 @@ fn with_error(redrive: &Redrive, failure: &MessageOutcome, visitor: &Visitor) ->
 }
 
 /// Renders a failure since the start of the redrive, if there is one.
-fn new_failure(redrive: &Redrive, visitor: &Visitor) -> Markup {
-    let Some(failure) = &redrive.failure else { return Markup::default() };
+fn new_failure(redrive: &Redrive, visitor: &Visitor) -> Html {
+    let Some(failure) = &redrive.failure else { return Html::default() };
     let link = format!("/q/{}/{}", redrive.status.queue, failure.id);
     html! {
         p {
@@ -218,7 +213,7 @@ fn new_failure(redrive: &Redrive, visitor: &Visitor) -> Markup {
 }
 
 /// Renders one message of the trial.
-fn tile(redrive: &Redrive, position: usize, queue: &str) -> Markup {
+fn tile(redrive: &Redrive, position: usize, queue: &str) -> Html {
     let Some(one) = redrive.tried.get(position) else {
         let text = if redrive.phase == Phase::Trying { "next" } else { "not retried" };
         return html! { li { span.m { "–" } (text) } };
@@ -236,7 +231,7 @@ fn tile(redrive: &Redrive, position: usize, queue: &str) -> Markup {
 }
 
 /// Renders the state of a redrive, and the buttons that change it.
-fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup {
+fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Html {
     let (status, left) = (&redrive.status, redrive.left());
     let outcomes = html! {
         @if redrive.counts_outcomes() {
@@ -294,7 +289,7 @@ fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup
 }
 
 /// Renders the form that chooses a rate and retries the rest. The style sheet shows the command of the chosen rate.
-fn rest(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup {
+fn rest(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Html {
     let left = redrive.left();
     let counts_failures = redrive.status.to_queue.is_none();
     let command =
@@ -329,7 +324,7 @@ fn rest(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup {
 }
 
 /// Renders the result, and suggests a `max_attempts` that would have outlasted the outage.
-fn finished(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Markup {
+fn finished(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor) -> Html {
     let dlq_summary = data.dlq_summary;
     let outage = data.queue.outage.as_ref().filter(|outage| outage.died > 0);
     let enough = outage.as_ref().and_then(|outage| dlq_summary.enough_attempts(outage));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::MessageId;
 use vtq::schedule::{ScheduleInfo, ScheduleState};
 
@@ -43,7 +43,7 @@ pub(super) fn next_run(schedule: &ScheduleInfo, clock: &Clock) -> Option<String>
     })
 }
 
-pub(super) fn state(schedule: &ScheduleInfo, clock: &Clock) -> Markup {
+pub(super) fn state(schedule: &ScheduleInfo, clock: &Clock) -> Html {
     html! {
         @if is_late(schedule, clock) { b.retry { "late" } } @else { (schedule.state) }
         @if let Some(why) = schedule.error.as_ref().or(schedule.pause_reason.as_ref().filter(|reason| *reason != PAUSE_REASON)) { ": " (why) }
@@ -56,7 +56,7 @@ pub(super) fn state(schedule: &ScheduleInfo, clock: &Clock) -> Markup {
 }
 
 /// Names the message that the schedule has sent, if the visitor has just run it.
-pub(super) fn sent_notice(schedule: &ScheduleInfo, params: &Params) -> Markup {
+pub(super) fn sent_notice(schedule: &ScheduleInfo, params: &Params) -> Html {
     let id = params.get("id").filter(|_| params.get("ran") == Some(&schedule.name));
     html! {
         @if let Some(id) = id.and_then(|id| id.parse::<MessageId>().ok()) {
@@ -71,9 +71,9 @@ pub(super) fn is_confirming(schedule: &ScheduleInfo, params: &Params) -> bool {
     schedule.state == ScheduleState::Paused && params.get("confirm") == Some("run")
 }
 
-pub(super) fn buttons(schedule: &ScheduleInfo, params: &Params, visitor: &Visitor) -> Markup {
+pub(super) fn buttons(schedule: &ScheduleInfo, params: &Params, visitor: &Visitor) -> Html {
     if !visitor.may(Action::Plan, &schedule.queue) {
-        return Markup::default();
+        return Html::default();
     }
     let keys = [&schedule.unique_key, &schedule.group_key, &schedule.exclusive_key];
     let send = if keys.iter().any(|key| key.is_some()) { Action::SendWithKey } else { Action::Send };

@@ -1,6 +1,6 @@
 //! The page of one schedule, with its recent runs.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::schedule::{Run, RunOutcome, ScheduleInfo};
 
 use super::parts::{buttons, is_confirming, next_run, sent_notice, state};
@@ -41,7 +41,7 @@ pub(crate) fn view(schedule: &ScheduleInfo, runs: &[Run], params: &Params, visit
     View { tab: Tab::Schedules, ..View::new(format!("Runs of {name}"), body, command.as_str()) }
 }
 
-fn row(run: &Run, visitor: &Visitor) -> Markup {
+fn row(run: &Run, visitor: &Visitor) -> Html {
     let error = visitor.access.reveal(&run.queue, run.id.as_slice()).text(Field::Error, run.error.as_deref());
     html! {
         tr {
@@ -61,7 +61,7 @@ fn row(run: &Run, visitor: &Visitor) -> Markup {
     }
 }
 
-pub(super) fn outcome(outcome: RunOutcome) -> Markup {
+pub(super) fn outcome(outcome: RunOutcome) -> Html {
     html! { @if outcome.is_failure() { b.dead { (outcome) } } @else { (outcome) } }
 }
 

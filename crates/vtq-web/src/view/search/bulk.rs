@@ -1,7 +1,7 @@
 //! The buttons, the confirmation page and the result of a bulk operation.
 
 use chrono::{DateTime, Utc};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::privileges::Action;
 use crate::search::bulk::Operation;
@@ -27,7 +27,7 @@ fn wording(operation: &str, search: &Search) -> (&'static str, &'static str) {
 }
 
 /// Wraps controls in a form that posts a search with additional parameters.
-fn post(id: &str, search: &Search, more: &Params, controls: &Markup) -> Markup {
+fn post(id: &str, search: &Search, more: &Params, controls: &Html) -> Html {
     html! {
         form id=(id) method="post" action=(search.bulk_path()) {
             @for (name, value) in search.params().0.iter().chain(&more.0) { input type="hidden" name=(name) value=(value); }
@@ -57,7 +57,7 @@ impl<'a> Offers<'a> {
 }
 
 /// Renders the buttons above a table whose rows can be selected.
-pub(super) fn form(search: &Search, Offers { operations, targets }: &Offers<'_>, table: &Markup) -> Markup {
+pub(super) fn form(search: &Search, Offers { operations, targets }: &Offers<'_>, table: &Html) -> Html {
     let button = |name: &str| html! { button.btn.quiet name="do" value=(name) { (wording(name, search).0) } };
     let controls = html! {
         // Browsers submit a form through its first button when Enter is pressed in a field. This one prevents that.
@@ -87,7 +87,7 @@ pub(super) fn form(search: &Search, Offers { operations, targets }: &Offers<'_>,
 }
 
 /// Reports the operation that the parameters describe, with a button that undoes it.
-pub(super) fn notice(search: &Search, params: &Params, visitor: &Visitor) -> Markup {
+pub(super) fn notice(search: &Search, params: &Params, visitor: &Visitor) -> Html {
     let number = |name: &str| params.get(name).and_then(|text| text.parse::<u64>().ok());
     let (Some(operation), Some(changed)) = (params.get("done"), number("changed")) else { return html! {} };
     let reasons = match (operation, search.is_dead()) {

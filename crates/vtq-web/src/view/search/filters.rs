@@ -1,6 +1,6 @@
 //! The form with the filters of a search.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::search::criteria::{DEAD, FIELDS, Field, Search};
 use crate::view::Visitor;
@@ -23,7 +23,7 @@ const STATES: [(&str, &str); 11] = [
 /// How many filters are visible while "More filters" is closed.
 const MAIN_FIELDS: usize = 3;
 
-pub(super) fn form(search: &Search, queues: &[String], visitor: &Visitor) -> Markup {
+pub(super) fn form(search: &Search, queues: &[String], visitor: &Visitor) -> Html {
     let is_set = |field: &Field| search.values(field).next().is_some();
     let applies =
         |field: &Field| field.applies(search.is_dead()) && (visitor.rights.may_read || !field.is_sensitive);
@@ -69,7 +69,7 @@ pub(super) fn form(search: &Search, queues: &[String], visitor: &Visitor) -> Mar
 }
 
 /// Renders an input for each value of a filter. There is always an empty one for another header.
-fn inputs(search: &Search, field: &Field) -> Markup {
+fn inputs(search: &Search, field: &Field) -> Html {
     let mut values: Vec<&str> = search.values(field).collect();
     if values.is_empty() || field.name == "header" {
         values.push("");

@@ -4,7 +4,7 @@ pub(crate) mod bulk;
 mod filters;
 pub(crate) mod value;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::Reason;
 use vtq::admin::Preview;
 
@@ -71,7 +71,7 @@ fn command(search: &Search, queues: &[String]) -> String {
     }
 }
 
-fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Markup {
+fn results(data: &PageData<'_>, matches: &Matches, visitor: &Visitor) -> Html {
     let search = data.search;
     let is_editable = matches.rows.iter().any(|row| is_editable(search, row, visitor));
     let table = table(search, &matches.rows, visitor);
@@ -109,7 +109,7 @@ fn is_editable(search: &Search, row: &Row, visitor: &Visitor) -> bool {
 }
 
 /// Renders the number of matches, and what they consist of if that is known.
-fn total(search: &Search, matches: &Matches, visitor: &Visitor) -> Markup {
+fn total(search: &Search, matches: &Matches, visitor: &Visitor) -> Html {
     let noun = if search.is_dead() { "dead letter" } else { "message" };
     html! {
         div.total #total {
@@ -128,7 +128,7 @@ fn total(search: &Search, matches: &Matches, visitor: &Visitor) -> Markup {
 }
 
 /// Renders the keys of a message and the beginning of its payload on one line each.
-fn contents(preview: &Preview, reveal: Reveal<'_>) -> Markup {
+fn contents(preview: &Preview, reveal: Reveal<'_>) -> Html {
     let keys = [
         ("unique", &preview.unique_key),
         ("group", &preview.group_key),
@@ -145,7 +145,7 @@ fn contents(preview: &Preview, reveal: Reveal<'_>) -> Markup {
     }
 }
 
-fn table(search: &Search, rows: &[Row], visitor: &Visitor) -> Markup {
+fn table(search: &Search, rows: &[Row], visitor: &Visitor) -> Html {
     let clock = &visitor.clock;
     let has_kinds = rows.iter().any(|row| row.kind.is_some());
     let has_keys =
@@ -216,6 +216,6 @@ fn table(search: &Search, rows: &[Row], visitor: &Visitor) -> Markup {
 }
 
 /// Renders a job kind as a link that narrows a search to that kind.
-pub(super) fn kind_link(search: &Search, kind: &str) -> Markup {
+pub(super) fn kind_link(search: &Search, kind: &str) -> Html {
     html! { a.kind href=(search.with("kind", kind).url()) { (kind) } }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use vtq::QueueName;
 use vtq::admin::{SearchMatch, SearchResult};
 
@@ -54,7 +54,7 @@ pub(super) fn title(found: &Found) -> String {
     format!("Found {jobs} with “{}”{so_far}.", cut(&found.value, 60))
 }
 
-pub(super) fn form(queue: Option<&str>, value: &str, is_for_own_queues: bool) -> Markup {
+pub(super) fn form(queue: Option<&str>, value: &str, is_for_own_queues: bool) -> Html {
     html! {
         form.inline.value role="search" aria-label="Value" action=(Search::new(queue, None).url()) {
             input name="value" value=(value) aria-label="Value" placeholder="An order number, address, key or error"
@@ -65,7 +65,7 @@ pub(super) fn form(queue: Option<&str>, value: &str, is_for_own_queues: bool) ->
     }
 }
 
-pub(super) fn results(found: &Found, visitor: &Visitor) -> Markup {
+pub(super) fn results(found: &Found, visitor: &Visitor) -> Html {
     let SearchResult { matches, unsearched, .. } = &found.result;
     let longer = Params::default().with("value", &found.value).with("longer", true);
     let longer = if found.queues.len() > 1 { longer.with("own_queues", true) } else { longer };
@@ -100,7 +100,7 @@ pub(super) fn results(found: &Found, visitor: &Visitor) -> Markup {
 }
 
 /// Links to the ordinary lists that have matches, or may have some. They have pages and bulk operations.
-fn lists(found: &Found) -> Markup {
+fn lists(found: &Found) -> Html {
     let matched = found.result.matches.iter().map(|one| (&one.queue, &one.location));
     let unfinished = found.result.unsearched.iter().filter(|part| part.why != "unreadable");
     let places: BTreeSet<_> = matched
@@ -125,7 +125,7 @@ fn lists(found: &Found) -> Markup {
     }
 }
 
-fn row(one: &SearchMatch, visitor: &Visitor) -> Markup {
+fn row(one: &SearchMatch, visitor: &Visitor) -> Html {
     let step = visitor.access.reveal(&one.queue, &[]).text(Field::Key, one.step.as_deref());
     html! {
         tr {

@@ -171,3 +171,24 @@ fn stored_expression_keeps_its_meaning() {
     }
     assert!(Cron::in_use("a b c d e", "UTC").is_err());
 }
+
+#[test]
+fn step_of_years_counts_from_the_year_1() {
+    let start = instant("2025-06-01T00:00:00Z");
+
+    for expression in ["0 0 0 1 1 * */2", "0 */90 0 1 1 * */2"] {
+        let cron = Cron::in_use(expression, "UTC").unwrap();
+
+        assert_eq!(cron.next_after(start), Some(instant("2027-01-01T00:00:00Z")), "{expression}");
+    }
+}
+
+#[test]
+fn list_of_the_last_day_and_the_last_weekday_has_both() {
+    let cron = Cron::new("0 0 L,LW * *", "UTC").unwrap();
+
+    let friday = cron.next_after(instant("2027-01-01T00:00:00Z")).unwrap();
+
+    assert_eq!(friday, instant("2027-01-29T00:00:00Z"));
+    assert_eq!(cron.next_after(friday), Some(instant("2027-01-31T00:00:00Z")));
+}

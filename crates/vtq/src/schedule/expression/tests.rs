@@ -2,7 +2,7 @@ use chrono::{DateTime, Datelike, NaiveDateTime, TimeDelta, Timelike, Utc};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::Cron;
+use crate::schedule::Cron;
 
 /// A Thursday.
 const START: &str = "2026-01-01T00:00:00Z";
