@@ -4,6 +4,7 @@ mod convert;
 mod reason;
 mod search;
 mod summary;
+pub(crate) mod type_name;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -342,7 +343,7 @@ impl StdError for Report {}
 
 /// Truncates text on a character boundary and replaces NUL, which `jsonb` cannot store, so that recording never fails.
 pub(crate) fn clean(text: &str) -> String {
-    let end = (0..=text.len().min(LONGEST)).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0);
+    let end = text.floor_char_boundary(LONGEST);
     let marker = if end < text.len() { "…" } else { "" };
     text[..end].replace('\0', "\u{FFFD}") + marker
 }

@@ -1,6 +1,5 @@
 //! Converts any error into a `Failure`.
 
-use std::any::type_name;
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
 use std::io;
@@ -8,7 +7,7 @@ use std::marker::PhantomData;
 
 use tokio_postgres::error::DbError;
 
-use super::{Failure, Report, clean, search};
+use super::{Failure, Report, clean, search, type_name};
 use crate::error::{Error, causes, join_causes};
 
 type Boxed = Box<dyn StdError + Send + Sync>;
@@ -17,7 +16,7 @@ type Boxed = Box<dyn StdError + Send + Sync>;
 /// bound prevents that: nearly every error is `Unpin`, and the `impl` below makes `Failure` the exception.
 impl<E: Into<Boxed> + Unpin> From<E> for Failure {
     fn from(error: E) -> Self {
-        convert(error.into(), type_name::<E>())
+        convert(error.into(), &type_name::of::<E>())
     }
 }
 
@@ -92,17 +91,17 @@ fn class(error: &(dyn StdError + 'static), given: &str) -> Option<String> {
     if !says_nothing {
         return Some(given.to_owned());
     }
-    causes(error).find_map(|cause| known_type(cause).map(str::to_owned).or_else(|| type_by_debug(cause)))
+    causes(error).find_map(|cause| known_type(cause).or_else(|| type_by_debug(cause)))
 }
 
 /// Recognises by downcast the common types whose `Debug` calls them just `Error`.
-fn known_type(error: &(dyn StdError + 'static)) -> Option<&'static str> {
-    fn is<T: StdError + 'static>(error: &(dyn StdError + 'static)) -> Option<&'static str> {
-        error.is::<T>().then(type_name::<T>)
+fn known_type(error: &(dyn StdError + 'static)) -> Option<String> {
+    fn is<T: StdError + 'static>(error: &(dyn StdError + 'static)) -> Option<String> {
+        error.is::<T>().then(type_name::of::<T>)
     }
     let all = [is::<io::Error>, is::<tokio_postgres::Error>, is::<serde_json::Error>, is::<Error>];
     // A server error is always wrapped in a driver error.
-    let answer = || error.is::<DbError>().then(type_name::<tokio_postgres::Error>);
+    let answer = || error.is::<DbError>().then(type_name::of::<tokio_postgres::Error>);
     all.iter().find_map(|is| is(error)).or_else(answer)
 }
 
@@ -117,15 +116,15 @@ fn type_by_debug(error: &(dyn StdError + 'static)) -> Option<String> {
     let end = shown.find(|c: char| !(c.is_alphanumeric() || "_:".contains(c))).unwrap_or(shown.len());
     let (name, rest) = shown.split_at(end);
     let known = match name {
-        "Os" if rest.starts_with(" {\n    code: ") => Some(type_name::<io::Error>()),
+        "Os" if rest.starts_with(" {\n    code: ") => Some(type_name::of::<io::Error>()),
         "Custom" if rest.starts_with(" {\n    kind: ") && rest.contains(",\n    error: ") => {
-            Some(type_name::<io::Error>())
+            Some(type_name::of::<io::Error>())
         }
-        "vtq::Error" => Some(type_name::<Error>()),
+        "vtq::Error" => Some(type_name::of::<Error>()),
         _ => None,
     };
-    if let Some(known) = known {
-        return Some(known.to_owned());
+    if known.is_some() {
+        return known;
     }
     let is_derived = rest.is_empty() || rest.starts_with('(') || rest.starts_with(" {");
     let is_type = name.rsplit(':').next().is_some_and(|last| last.starts_with(char::is_uppercase));

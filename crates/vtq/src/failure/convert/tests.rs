@@ -149,7 +149,7 @@ fn the_class_is_the_type_as_far_as_it_is_known() {
     let named = |name: &str| Some(name.to_owned());
 
     assert_eq!(class(digit()), named("core::num::error::ParseIntError"));
-    assert_eq!(class(UserError::Other("x".into())), named(type_name::<UserError>()));
+    assert_eq!(class(UserError::Other("x".into())), named(std::any::type_name::<UserError>()));
     assert_eq!(class(Boxed::from(missing())), named("std::io::error::Error"));
     assert_eq!(class(Boxed::from(json())), named("serde_json::error::Error"));
     assert_eq!(class(anyhow::Error::from(missing())), named("std::io::error::Error"));

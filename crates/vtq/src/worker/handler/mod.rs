@@ -32,7 +32,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, type_name};
 use crate::message::{Message, payload, precision};
 use crate::queue::step::Suspension;
 use crate::worker::handler::context::Context;
@@ -138,7 +138,7 @@ pub(crate) fn typed<T: DeserializeOwned>(
         Err(error) => {
             let advice = precision::advice::<T>(message.body.get());
             let text = |reason: &str| format!("message {} does not decode: {reason}{advice}", message.id());
-            let failure = Failure::undecodable(text(&error.to_string())).class(std::any::type_name::<T>());
+            let failure = Failure::undecodable(text(&error.to_string())).class(type_name::of::<T>());
             Err(Outcome::Failed(failure.with_redacted(text(&payload::reason(&error)))))
         }
     }
