@@ -21,7 +21,7 @@ pub(crate) const DEFAULT_BATCH: u32 = 1000;
 /// `skipped`, `replaced` or `superseded` (sent, and an older message that was waiting for a retry was archived). For a file or
 /// standard input, it prints the number of messages sent.
 ///
-/// The input can be one message per line, multi-line JSON values, or one array of messages. It can be UTF-8, UTF-16 or UTF-32,
+/// The input can be one message per line, multi-line JSON values, or one array of messages. It can be UTF-8 or UTF-16 with a byte order mark,
 /// and may be compressed with gzip. Blank lines are skipped. The --json output of `vtq read`, `vtq peek` and `vtq dlq show
 /// --payload` is also accepted: its payloads are sent with their headers.
 ///

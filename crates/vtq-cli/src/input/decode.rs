@@ -1,10 +1,11 @@
-//! Decodes input to UTF-8: decompresses gzip, and transcodes UTF-16 and UTF-32.
+//! Decodes input to UTF-8: decompresses gzip, and transcodes UTF-16.
 
 use std::io::{self, BufReader, Cursor, Read};
 
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 use flate2::bufread::MultiGzDecoder;
 
-use super::sniff::{self, Encoding, Kind, Unsupported};
+use super::sniff::{self, Kind, Unsupported};
 
 /// How many bytes to read for format detection, unless a line ends earlier.
 const HEAD: usize = 4096;
@@ -15,7 +16,7 @@ const UNREADABLE: u8 = 0xFF;
 
 /// A file's text, or its unsupported format.
 pub(super) enum Opened {
-    Text { text: Box<dyn Read + Send>, encoding: Encoding, is_gzipped: bool },
+    Text { text: Box<dyn Read + Send>, encoding: &'static Encoding, is_gzipped: bool },
     Unsupported(&'static Unsupported),
 }
 
@@ -34,10 +35,8 @@ pub(super) fn open(input: impl Read + Send + 'static) -> io::Result<Opened> {
                 continue;
             }
         };
-        let text: Box<dyn Read + Send> = match encoding {
-            Encoding::Utf8 => Box::new(whole),
-            _ => Box::new(Transcoder::new(whole, encoding)),
-        };
+        let text: Box<dyn Read + Send> =
+            if encoding == UTF_8 { Box::new(whole) } else { Box::new(Transcoder::new(whole, encoding)) };
         return Ok(Opened::Text { text, encoding, is_gzipped: layer > 0 });
     }
     Err(io::Error::other(format!("it is compressed more than {MAX_LAYERS} times")))
@@ -63,71 +62,49 @@ fn has_line(head: &[u8]) -> bool {
     start.is_some_and(|start| head[start..].contains(&b'\n'))
 }
 
-/// Transcodes UTF-16 and UTF-32 to UTF-8.
+/// Transcodes UTF-16 to UTF-8. Unlike `encoding_rs_io`, it does not replace invalid input with a valid character.
 struct Transcoder<R> {
     input: R,
-    encoding: Encoding,
-    /// The bytes of an incomplete character.
-    rest: Vec<u8>,
+    /// `None` after the end of the input.
+    decoder: Option<Decoder>,
     text: Cursor<Vec<u8>>,
 }
 
 impl<R: Read> Transcoder<R> {
-    fn new(input: R, encoding: Encoding) -> Self {
-        Self { input, encoding, rest: Vec::new(), text: Cursor::default() }
-    }
-
-    /// Transcodes the complete characters in `rest`. At the end of the input, an incomplete one becomes `UNREADABLE`.
-    fn write(&mut self, is_over: bool) {
-        let mut text = Vec::new();
-        let mut push = |character: Option<char>| match character {
-            Some(character) => text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
-            None => text.push(UNREADABLE),
-        };
-        let bytes = std::mem::take(&mut self.rest);
-        let mut used = 0;
-        if self.encoding.is_wide() {
-            let decode =
-                if self.encoding == Encoding::Utf32Be { u32::from_be_bytes } else { u32::from_le_bytes };
-            for unit in bytes.chunks_exact(4) {
-                push(char::from_u32(decode([unit[0], unit[1], unit[2], unit[3]])));
-                used += 4;
-            }
-        } else {
-            let decode =
-                if self.encoding == Encoding::Utf16Be { u16::from_be_bytes } else { u16::from_le_bytes };
-            let mut units: Vec<u16> = bytes.chunks_exact(2).map(|unit| decode([unit[0], unit[1]])).collect();
-            // The second half of a character may be in the next read.
-            if !is_over && units.last().is_some_and(|unit| (0xD800..0xDC00).contains(unit)) {
-                units.pop();
-            }
-            used = 2 * units.len();
-            char::decode_utf16(units).for_each(|character| push(character.ok()));
-        }
-        if is_over && used < bytes.len() {
-            push(None);
-            used = bytes.len();
-        }
-        self.rest.extend_from_slice(&bytes[used..]);
-        self.text = Cursor::new(text);
+    fn new(input: R, encoding: &'static Encoding) -> Self {
+        Self { input, decoder: Some(encoding.new_decoder()), text: Cursor::default() }
     }
 }
 
 impl<R: Read> Read for Transcoder<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let length = self.text.read(out)?;
-            if length > 0 || out.is_empty() {
-                return Ok(length);
-            }
+        while self.text.position() == self.text.get_ref().len() as u64
+            && let Some(decoder) = &mut self.decoder
+        {
             let mut chunk = [0; HEAD];
             let length = self.input.read(&mut chunk)?;
-            self.rest.extend_from_slice(&chunk[..length]);
-            let is_over = length == 0;
-            if is_over && self.rest.is_empty() {
-                return Ok(0);
+            self.text = Cursor::new(transcode(decoder, &chunk[..length]));
+            if length == 0 {
+                self.decoder = None;
             }
-            self.write(is_over);
+        }
+        self.text.read(out)
+    }
+}
+
+/// Transcodes the next chunk of the input. An empty chunk is its end.
+fn transcode(decoder: &mut Decoder, mut chunk: &[u8]) -> Vec<u8> {
+    let is_last = chunk.is_empty();
+    let mut text = Vec::new();
+    let mut buffer = [0; HEAD];
+    loop {
+        let (result, read, written) = decoder.decode_to_utf8_without_replacement(chunk, &mut buffer, is_last);
+        text.extend_from_slice(&buffer[..written]);
+        chunk = &chunk[read..];
+        match result {
+            DecoderResult::InputEmpty => return text,
+            DecoderResult::OutputFull => {}
+            DecoderResult::Malformed(..) => text.push(UNREADABLE),
         }
     }
 }

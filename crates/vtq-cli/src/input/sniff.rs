@@ -1,22 +1,15 @@
 //! Detects file formats from magic bytes, and guesses the format of lines that are not JSON.
 
+use encoding_rs::{Encoding, UTF_8};
+use infer::MatcherType;
+
 /// The detected kind of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    Text(Encoding),
+    Text(&'static Encoding),
     Gzip,
     /// A format that does not contain messages as text.
     Unsupported(&'static Unsupported),
-}
-
-/// A text encoding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Encoding {
-    Utf8,
-    Utf16Le,
-    Utf16Be,
-    Utf32Le,
-    Utf32Be,
 }
 
 /// An unsupported format, with the command that converts it if there is one.
@@ -28,28 +21,8 @@ pub(super) struct Unsupported {
     pub(super) command: Option<&'static str>,
 }
 
-/// The magic bytes of a format, and their offset.
-struct Signature {
-    at: usize,
-    bytes: &'static [u8],
-    kind: Kind,
-}
-
-const fn text(bytes: &'static [u8], encoding: Encoding) -> Signature {
-    Signature { at: 0, bytes, kind: Kind::Text(encoding) }
-}
-
-const fn magic(bytes: &'static [u8], unsupported: &'static Unsupported) -> Signature {
-    Signature { at: 0, bytes, kind: Kind::Unsupported(unsupported) }
-}
-
-/// Matches a zip archive whose first entry's name has this prefix.
-const fn zip_entry(bytes: &'static [u8], unsupported: &'static Unsupported) -> Signature {
-    Signature { at: 30, bytes, kind: Kind::Unsupported(unsupported) }
-}
-
 macro_rules! unsupported {
-    ($what:literal) => {
+    ($what:expr) => {
         &Unsupported { what: $what, command: None }
     };
     ($what:literal, $command:expr) => {
@@ -57,86 +30,56 @@ macro_rules! unsupported {
     };
 }
 
-const WORKBOOK: &Unsupported = unsupported!("an Excel or LibreOffice document: save it as CSV first");
+/// Describes text that contains a zero byte.
+pub(super) const BINARY: &str = "binary data, or UTF-16 without a byte order mark at its start";
 
-/// The first match wins. No signature is a prefix of valid JSON.
-///
-/// The magic bytes come from the formats' specifications, and agree with `file`.
-const SIGNATURES: &[Signature] = &[
-    // The UTF-32 byte order mark begins with the UTF-16 one.
-    text(b"\xFF\xFE\0\0", Encoding::Utf32Le),
-    text(b"\0\0\xFE\xFF", Encoding::Utf32Be),
-    text(b"\xFF\xFE", Encoding::Utf16Le),
-    text(b"\xFE\xFF", Encoding::Utf16Be),
-    Signature { at: 0, bytes: b"\x1F\x8B", kind: Kind::Gzip },
-    magic(b"\x28\xB5\x2F\xFD", unsupported!("compressed with zstd", "zstd -dc FILE")),
-    magic(b"BZh", unsupported!("compressed with bzip2", "bzip2 -dc FILE")),
-    magic(b"\xFD7zXZ\0", unsupported!("compressed with xz", "xz -dc FILE")),
-    magic(b"\x04\x22\x4D\x18", unsupported!("compressed with lz4", "lz4 -dc FILE")),
-    magic(b"\x1F\x9D", unsupported!("compressed with compress", "gzip -dc FILE")),
-    magic(b"\xFF\x06\0\0sNaPpY", unsupported!("compressed with snappy", "snzip -dc FILE")),
-    magic(b"7z\xBC\xAF\x27\x1C", unsupported!("a 7z archive", "7z x -so FILE")),
-    zip_entry(b"[Content_Types].xml", WORKBOOK),
-    zip_entry(b"_rels/", WORKBOOK),
-    zip_entry(b"docProps/", WORKBOOK),
-    zip_entry(b"xl/", WORKBOOK),
-    zip_entry(b"mimetypeapplication/vnd.oasis.opendocument", WORKBOOK),
-    magic(b"PK\x03\x04", unsupported!("a zip archive", "unzip -p FILE")),
-    Signature {
-        at: 257,
-        bytes: b"ustar",
-        kind: Kind::Unsupported(unsupported!("a tar archive", "tar -xOf FILE")),
-    },
-    magic(b"\xD0\xCF\x11\xE0", unsupported!("a legacy Microsoft Office document: save it as CSV first")),
-    magic(b"PGDMP", unsupported!("a pg_dump archive: read it with `pg_restore`")),
-    magic(
-        b"PGCOPY\n\xFF\r\n\0",
-        unsupported!("a binary COPY: export it as text, `psql -At -c 'SELECT message FROM ...'`"),
-    ),
-    magic(b"SQLite format 3\0", unsupported!("an SQLite database")),
-    magic(b"PAR1", unsupported!("a Parquet file")),
-    magic(b"Obj\x01", unsupported!("an Avro file")),
-    magic(b"%PDF-", unsupported!("a PDF")),
-    magic(b"\x89PNG", unsupported!("an image")),
-    magic(b"\xFF\xD8\xFF", unsupported!("an image")),
-    magic(b"GIF8", unsupported!("an image")),
-    magic(b"\x7FELF", unsupported!("an executable")),
+const UTF_32: &Unsupported = unsupported!("encoded in UTF-32", "iconv -f UTF-32 -t UTF-8");
+
+/// The magic bytes of the formats that `infer` does not know.
+const SIGNATURES: &[(&[u8], &Unsupported)] = &[
+    (b"\xFF\xFE\0\0", UTF_32),
+    (b"\0\0\xFE\xFF", UTF_32),
+    (b"PGDMP", unsupported!("a pg_dump archive: read it with `pg_restore`")),
+    (b"PGCOPY\n", unsupported!("a binary COPY: export it as text, `psql -At -c 'SELECT message FROM ...'`")),
+    (b"PAR1", unsupported!("a Parquet file")),
+    (b"Obj\x01", unsupported!("an Avro file")),
 ];
 
-/// Detects the format of a file from its first bytes.
+/// Detects the format of a file from its first bytes. Text without a byte order mark is UTF-8.
 pub(super) fn of(head: &[u8]) -> Kind {
-    let fits = |one: &&Signature| {
-        // A signature at an offset could also occur in text, so require a zero byte before it.
-        let is_binary = one.at == 0 || head.iter().take(one.at).any(|byte| *byte == 0);
-        is_binary && head.get(one.at..).is_some_and(|rest| rest.starts_with(one.bytes))
-    };
-    if let Some(signature) = SIGNATURES.iter().find(fits) {
-        return signature.kind;
+    // The byte order mark of UTF-32 begins with that of UTF-16, so it is tested first.
+    if let Some((_, unsupported)) = SIGNATURES.iter().find(|(magic, _)| head.starts_with(magic)) {
+        return Kind::Unsupported(unsupported);
     }
-    // JSON begins with an ASCII character, so the positions of the zero bytes identify the encoding (RFC 4627).
-    let is_zero: Vec<bool> = head.iter().take(4).map(|byte| *byte == 0).collect();
-    Kind::Text(match is_zero[..] {
-        [true, true, true, false] => Encoding::Utf32Be,
-        [false, true, true, true] => Encoding::Utf32Le,
-        [true, false, ..] => Encoding::Utf16Be,
-        [false, true, ..] => Encoding::Utf16Le,
-        _ => Encoding::Utf8,
-    })
+    match Encoding::for_bom(head) {
+        Some((encoding, _)) => Kind::Text(encoding),
+        None => of_binary(head).unwrap_or(Kind::Text(UTF_8)),
+    }
 }
 
-impl Encoding {
-    /// Whether each character has four bytes.
-    pub(super) fn is_wide(self) -> bool {
-        matches!(self, Self::Utf32Le | Self::Utf32Be)
+fn of_binary(head: &[u8]) -> Option<Kind> {
+    // Magic bytes also occur in text, as "ustar" does in "mustard". JSON has none of these control characters.
+    if !head.iter().any(|byte| byte.is_ascii_control() && !b"\t\n\r\x1E\x7F".contains(byte)) {
+        return None;
     }
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Utf8 => "UTF-8",
-            Self::Utf16Le | Self::Utf16Be => "UTF-16",
-            Self::Utf32Le | Self::Utf32Be => "UTF-32",
-        }
-    }
+    let format = infer::get(head)?;
+    Some(Kind::Unsupported(match (format.extension(), format.matcher_type()) {
+        ("gz", _) => return Some(Kind::Gzip),
+        ("zst", _) => unsupported!("compressed with zstd", "zstd -dc FILE"),
+        ("bz2", _) => unsupported!("compressed with bzip2", "bzip2 -dc FILE"),
+        ("xz", _) => unsupported!("compressed with xz", "xz -dc FILE"),
+        ("lz4", _) => unsupported!("compressed with lz4", "lz4 -dc FILE"),
+        ("Z", _) => unsupported!("compressed with compress", "gzip -dc FILE"),
+        ("7z", _) => unsupported!("a 7z archive", "7z x -so FILE"),
+        ("zip", _) => unsupported!("a zip archive", "unzip -p FILE"),
+        ("tar", _) => unsupported!("a tar archive", "tar -xOf FILE"),
+        ("sqlite", _) => unsupported!("an SQLite database"),
+        ("pdf", _) => unsupported!("a PDF"),
+        ("elf", _) => unsupported!("an executable"),
+        (_, MatcherType::Doc) => unsupported!("an Excel or LibreOffice document: save it as CSV first"),
+        (_, MatcherType::Image) => unsupported!("an image"),
+        _ => return None,
+    }))
 }
 
 /// Guesses the format of a line that is not JSON. `next` is the following line, and may be empty.
@@ -144,7 +87,7 @@ pub(super) fn of_text(line: &str, next: &str) -> Option<&'static Unsupported> {
     let start: String = line.chars().take(20).collect::<String>().to_ascii_lowercase();
     let begins = |words: &[&str]| words.iter().any(|word| start.starts_with(word));
     Some(if line.contains('\0') {
-        unsupported!("binary data, or UTF-16 that was appended to UTF-8")
+        unsupported!(BINARY)
     } else if begins(&["<!doctype html", "<html", "<head", "<body"]) {
         unsupported!("an HTML page, such as a login page that was saved in place of the export")
     } else if begins(&["```"]) {
@@ -255,45 +198,27 @@ fn is_printed_by_vtq(line: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn text(encoding: Encoding) -> Kind {
-        Kind::Text(encoding)
-    }
-
     #[test]
-    fn encoding_is_detected_with_and_without_a_byte_order_mark() {
+    fn encoding_is_that_of_the_byte_order_mark() {
         for (head, encoding) in [
-            (&b"{\"a\":1}"[..], Encoding::Utf8),
-            (b"\xEF\xBB\xBF1", Encoding::Utf8),
-            (b"", Encoding::Utf8),
-            (b"\xFF\xFE{\0", Encoding::Utf16Le),
-            (b"\xFE\xFF\0{", Encoding::Utf16Be),
-            (b"{\0\"\0", Encoding::Utf16Le),
-            (b"\"\0\0\x4E", Encoding::Utf16Le),
-            (b"\0{\0\"", Encoding::Utf16Be),
-            (b"1\0", Encoding::Utf16Le),
-            (b"\xFF\xFE\0\0{\0\0\0", Encoding::Utf32Le),
-            (b"\0\0\xFE\xFF\0\0\0{", Encoding::Utf32Be),
-            (b"{\0\0\0", Encoding::Utf32Le),
-            (b"\0\0\0{", Encoding::Utf32Be),
+            (&b"{\"a\":1}"[..], UTF_8),
+            (b"\xEF\xBB\xBF1", UTF_8),
+            (b"", UTF_8),
+            (b"\xFF\xFE{\0", encoding_rs::UTF_16LE),
+            (b"\xFE\xFF\0{", encoding_rs::UTF_16BE),
         ] {
-            assert_eq!(of(head), text(encoding), "{head:?}");
+            assert_eq!(of(head), Kind::Text(encoding), "{head:?}");
         }
     }
 
     #[test]
-    fn json_text_matches_no_file_signature() {
-        for signature in SIGNATURES.iter().filter(|signature| signature.at == 0) {
-            let error = serde_json::from_slice::<serde::de::IgnoredAny>(signature.bytes).unwrap_err();
-            assert!(error.is_syntax(), "{:?}: {error}", signature.bytes);
+    fn text_that_contains_magic_bytes_is_text() {
+        let mustard = format!("{:255}\"mustard\"\n", "");
+        assert!(infer::archive::is_tar(mustard.as_bytes()));
+
+        for text in [&mustard, "BMI,weight\n22,70\n", r#"{"a":"ftypavif"}"#] {
+            assert_eq!(of(text.as_bytes()), Kind::Text(UTF_8), "{text}");
         }
-    }
-
-    #[test]
-    fn a_message_that_names_a_folder_of_a_document_is_text() {
-        let message = br#"{"id": 1, "file": "exports/q1/xl/a.csv"}"#;
-        assert!(message[30..].starts_with(b"xl/"));
-
-        assert_eq!(of(message), Kind::Text(Encoding::Utf8));
     }
 
     #[test]

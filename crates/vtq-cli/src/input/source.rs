@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use super::sniff::{Encoding, Unsupported};
+use encoding_rs::{Encoding, UTF_8};
+
+use super::sniff::{BINARY, Unsupported};
 use super::values::Location;
 
 /// An input and its destination queue.
@@ -11,7 +13,7 @@ pub(crate) struct Source {
     /// The shell-quoted path, or `None` for standard input.
     file: Option<String>,
     queue: String,
-    pub(super) encoding: Encoding,
+    pub(super) encoding: &'static Encoding,
     pub(super) is_gzipped: bool,
 }
 
@@ -20,7 +22,7 @@ impl Source {
         Self {
             file: file.map(|path| word(&path.to_string_lossy())),
             queue: queue.to_owned(),
-            encoding: Encoding::Utf8,
+            encoding: UTF_8,
             is_gzipped: false,
         }
     }
@@ -38,12 +40,12 @@ impl Source {
         let start = std::str::from_utf8(text).map_or_else(|error| error.valid_up_to(), str::len);
         let column = location.column as usize + String::from_utf8_lossy(&text[..start]).chars().count() + 1;
         let encoding = self.encoding.name();
-        if self.encoding != Encoding::Utf8 {
+        if self.encoding != UTF_8 {
             return format!("is not {encoding}: incomplete character at column {column}");
         }
         let byte = text.get(start).copied().unwrap_or_default();
         if text.contains(&0) {
-            return format!("is binary data: byte 0x{byte:02X} at column {column} is not a valid character");
+            return format!("is {BINARY}: byte 0x{byte:02X} at column {column} is not a valid character");
         }
         let command = self.command("iconv -f WINDOWS-1252 -t UTF-8");
         format!(
@@ -58,8 +60,9 @@ impl Source {
             if self.is_gzipped {
                 steps.push("gzip -dc FILE".to_owned());
             }
-            if self.encoding != Encoding::Utf8 {
-                steps.push(format!("iconv -f {} -t UTF-8", self.encoding.name()));
+            if self.encoding != UTF_8 {
+                // Only this name makes iconv remove the byte order mark.
+                steps.push("iconv -f UTF-16 -t UTF-8".to_owned());
             }
         }
         steps.push(command.to_owned());
@@ -94,14 +97,14 @@ mod tests {
             let source = Source { encoding, is_gzipped, ..Source::new(path.map(Path::new), "orders") };
             source.command(command)
         };
-        let utf8 = Encoding::Utf8;
+        let utf8 = UTF_8;
 
         assert_eq!(of(Some("a.zst"), utf8, false, "zstd -dc FILE"), "`zstd -dc a.zst | vtq send orders`");
         assert_eq!(of(None, utf8, false, "zstd -dc FILE"), "`zstd -dc | vtq send orders`");
         assert_eq!(of(None, utf8, false, "cut -f2-"), "`cut -f2- | vtq send orders`");
         assert_eq!(of(Some("it's"), utf8, false, "cut -f2-"), r"`cut -f2- < 'it'\''s' | vtq send orders`");
         assert_eq!(
-            of(Some("a.gz"), Encoding::Utf16Le, true, "cut -f2-"),
+            of(Some("a.gz"), encoding_rs::UTF_16LE, true, "cut -f2-"),
             "`gzip -dc a.gz | iconv -f UTF-16 -t UTF-8 | cut -f2- | vtq send orders`"
         );
     }

@@ -8,10 +8,6 @@ use self::samples::{ORDERS, gzip, orders, taken, utf16};
 use crate::stream::File;
 use crate::support::Cli;
 
-fn utf32(text: &str, write: fn(u32) -> [u8; 4]) -> Vec<u8> {
-    text.chars().flat_map(|one| write(one.into())).collect()
-}
-
 #[tokio::test]
 async fn the_same_messages_arrive_however_their_file_was_saved() {
     let cli = Cli::with_queues(&["orders"]).await;
@@ -31,11 +27,7 @@ async fn the_same_messages_arrive_however_their_file_was_saved() {
             ORDERS.lines().map(|line| format!("\u{FEFF}{line}\r\n")).collect::<String>().into(),
         ),
         ("PowerShell", utf16(&marked.replace('\n', "\r\n"), u16::to_le_bytes)),
-        ("UTF-16LE", utf16(ORDERS, u16::to_le_bytes)),
         ("UTF-16BE with a mark", utf16(&marked, u16::to_be_bytes)),
-        ("UTF-16BE", utf16(ORDERS, u16::to_be_bytes)),
-        ("UTF-32LE with a mark", utf32(&marked, u32::to_le_bytes)),
-        ("UTF-32BE", utf32(ORDERS, u32::to_be_bytes)),
         ("gzip", gzip(ORDERS.as_bytes())),
         ("gzip of UTF-16", gzip(&utf16(&marked, u16::to_le_bytes))),
         ("gzip in two members", [gzip(first), gzip(rest)].concat()),
@@ -129,10 +121,12 @@ async fn file_in_another_format_is_identified() {
     let cli = Cli::with_queues(&["orders"]).await;
     for (bytes, cause) in [
         (&b"\x28\xB5\x2F\xFD\0\0"[..], "it is compressed with zstd: `zstd -dc "),
-        (b"BZh91AY", "it is compressed with bzip2"),
+        (b"BZh91AY&SY\x03", "it is compressed with bzip2"),
         (b"\xFD7zXZ\0\0", "it is compressed with xz"),
         (b"PK\x03\x04\x14\0", "it is a zip archive"),
         (b"\x89PNG\r\n\x1A\n", "it is an image"),
+        (&utf16(ORDERS, u16::to_le_bytes), "line 1 is binary data, or UTF-16 without a byte order mark"),
+        (&utf16(ORDERS, u16::to_be_bytes), "line 1 is binary data, or UTF-16 without a byte order mark"),
         (b"<!DOCTYPE html>\n<title>Log in</title>", "line 1 is not JSON but an HTML page"),
         (b"<?xml version=\"1.0\"?>", "line 1 is not JSON but XML"),
         (b"orders:\n  - order: 7\n", "line 1 is not JSON but YAML"),

@@ -90,13 +90,19 @@ fn invalid_message_is_reported_with_its_position_and_error() {
         (b"{\n \"a\": 1,\n \"b\" 2\n}\n", "line 1 is not JSON: expected `:` at line 3 column 6"),
         (b"[{}, {\"a\":}]", "element 2 (line 1) is not JSON: expected value at column 11"),
         (b"[1, 2,]", "line 1 is not JSON: an array element is missing at column 7"),
-        (b"\xFF\xFE1\0\n\0\x22\0\0\xD8\x22\0", "line 2 is not UTF-16: incomplete character at column 2"),
-        (b"1\0\n\0{\0}\0x", "line 2 is not UTF-16: incomplete character at column 3"),
-        (b"7\n\x01\xFF\0", "line 2 is binary data: byte 0xFF at column 2 is not a valid character"),
+        (b"\xFF\xFE1\0\n\0\x22\0\0\xD8\x22\0", "line 2 is not UTF-16LE: incomplete character at column 2"),
+        (b"\xFE\xFF\x001\0\n\0{\0}x", "line 2 is not UTF-16BE: incomplete character at column 3"),
+        (b"1\0\n\0", "line 1 is not JSON but binary data, or UTF-16 without a byte order mark at its start"),
+        (b"\xFF\xFE\0\x001\0\0\0", "it is encoded in UTF-32: `iconv -f UTF-32 -t UTF-8 | vtq send orders`"),
+        (
+            b"7\n\x01\xFF\0",
+            "line 2 is binary data, or UTF-16 without a byte order mark at its start: \
+             byte 0xFF at column 2 is not a valid character",
+        ),
         (b"{\"a\": 1,}", "line 1 is not JSON: trailing comma at column 9"),
         (b"{\"a\": NaN}", "line 1 is not JSON: JSON has no NaN at column 7"),
         (b"# orders\n1", "line 1 is not JSON but a comment, which JSON does not allow"),
-        (b"BZh9", "it is compressed with bzip2: `bzip2 -dc | vtq send orders`"),
+        (b"BZh91AY&SY\x03", "it is compressed with bzip2: `bzip2 -dc | vtq send orders`"),
         (
             b"{\"a\": 1},\n{\"a\": 2}",
             "line 1 is not JSON but the inside of an array, with a comma after each message: \
@@ -128,14 +134,12 @@ fn an_array_that_may_be_one_message_is_not_guessed_at() {
 
 /// Encodes text in a random encoding.
 fn saved(text: &str, rng: &mut StdRng) -> Vec<u8> {
-    let marked = if rng.random_bool(0.5) { format!("\u{FEFF}{text}") } else { text.to_owned() };
-    let utf16 = || marked.encode_utf16();
-    let bytes: Vec<u8> = match rng.random_range(0..5) {
-        0 => marked.clone().into_bytes(),
-        1 => utf16().flat_map(u16::to_le_bytes).collect(),
-        2 => utf16().flat_map(u16::to_be_bytes).collect(),
-        3 => marked.chars().flat_map(|one| u32::from(one).to_le_bytes()).collect(),
-        _ => marked.chars().flat_map(|one| u32::from(one).to_be_bytes()).collect(),
+    let marked = format!("\u{FEFF}{text}");
+    let bytes: Vec<u8> = match rng.random_range(0..4) {
+        0 => text.into(),
+        1 => marked.into(),
+        2 => marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        _ => marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
     };
     if rng.random_bool(0.5) {
         return bytes;
