@@ -11,8 +11,6 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use nix::fcntl::{Flock, FlockArg};
-
 use crate::Error;
 use crate::account::Account;
 use crate::locate::{Binaries, OLDEST, on_path};
@@ -118,12 +116,13 @@ fn cache_dir(account: &Account) -> Option<PathBuf> {
 }
 
 /// Creates the cache directory, and waits until no other process or thread is downloading into it.
-fn lock(cache: &Path) -> io::Result<Flock<File>> {
+fn lock(cache: &Path) -> io::Result<File> {
     fs::create_dir_all(cache)?;
     // The server may run as another user.
     fs::set_permissions(cache, Permissions::from_mode(0o755))?;
     let file = File::options().read(true).append(true).create(true).open(cache.join("lock"))?;
-    Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, errno)| errno.into())
+    file.lock()?;
+    Ok(file)
 }
 
 /// Prints a dot for each second of a download.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
-use nix::fcntl::{Flock, FlockArg, OFlag};
+use nix::fcntl::OFlag;
 
 use crate::Error;
 use crate::account::Account;
@@ -39,7 +39,7 @@ static COUNTER: AtomicU32 = AtomicU32::new(0);
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
-    _lock: Flock<File>,
+    _lock: File,
     is_kept: bool,
 }
 
@@ -126,7 +126,7 @@ fn create_in(base: &Path, account: &Account) -> io::Result<Folder> {
     Ok(folder)
 }
 
-fn lock(folder: &Path, create: bool) -> io::Result<Flock<File>> {
+fn lock(folder: &Path, create: bool) -> io::Result<File> {
     let file = OpenOptions::new()
         .write(true)
         .create_new(create)
@@ -134,7 +134,8 @@ fn lock(folder: &Path, create: bool) -> io::Result<Flock<File>> {
         // Another user may own the folder, so do not follow a symlink or block on a named pipe.
         .custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits())
         .open(folder.join(LOCK))?;
-    Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| errno.into())
+    file.try_lock()?;
+    Ok(file)
 }
 
 /// Removes the folders left behind when a watchdog was killed or the machine crashed.
@@ -152,7 +153,7 @@ fn sweep(base: &Path, account: &Account) {
 
 /// Locks a folder whose owner is gone. Returns `Some(None)` if the owner died before it created the lock file, and
 /// `None` if the folder must stay.
-fn abandoned(path: &Path, account: &Account) -> Option<Option<Flock<File>>> {
+fn abandoned(path: &Path, account: &Account) -> Option<Option<File>> {
     let metadata = fs::symlink_metadata(path).ok()?;
     if !metadata.is_dir() || !account.owns(metadata.uid()) || path.join(KEPT).exists() {
         return None;

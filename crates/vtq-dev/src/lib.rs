@@ -19,6 +19,7 @@ mod install;
 mod kept;
 mod locate;
 pub mod measure;
+mod process;
 mod project;
 mod server;
 mod shell;

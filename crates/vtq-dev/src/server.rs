@@ -4,15 +4,15 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::Error;
 use crate::account::Account;
+use crate::{Error, process};
 
 pub(crate) const POLL: Duration = Duration::from_millis(10);
 
@@ -188,15 +188,8 @@ pub(crate) fn stop_stray(data: &Path) {
 }
 
 pub(crate) fn is_server_of(pid: u32, data: &Path) -> bool {
-    let arguments = match fs::read(format!("/proc/{pid}/cmdline")) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).trim_end_matches('\0').replace('\0', " "),
-        Err(_) => Command::new("ps")
-            .args(["-o", "args=", "-p", &pid.to_string()])
-            .output()
-            .map(|output| String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
-            .unwrap_or_default(),
-    };
-    arguments.ends_with(&format!("/postgres -D {}", data.display()))
+    let expected = format!("/postgres -D {}", data.display());
+    process::command_line(pid).is_some_and(|line| line.ends_with(&expected))
 }
 
 pub(crate) fn pid(number: u32) -> Pid {

@@ -168,7 +168,7 @@ impl Auth {
     /// Derives the cookie name from the shared token, because browsers share cookies among all ports of a host.
     pub(crate) fn shared_cookie_name(&self) -> String {
         let digest = self.options.shared_token.unwrap_or_default();
-        format!("vtq_token_{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2])
+        format!("vtq_token_{}", hex::encode(&digest[..3]))
     }
 }
 

@@ -5,6 +5,7 @@ mod access;
 mod api;
 mod audit;
 mod auth;
+mod cookies;
 mod exact_json;
 mod guard;
 mod health;

@@ -13,6 +13,7 @@ use axum::http::header::{self, Entry, HeaderMap, HeaderName, HeaderValue};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
+use cookie::Cookie;
 
 /// The HTML attributes that contain a URL.
 const URL_ATTRIBUTES: [&str; 4] = ["href", "action", "formaction", "src"];
@@ -96,7 +97,7 @@ impl PathPrefix {
             |to| if to.starts_with('/') { format!("{self}{to}") } else { to.into() },
         );
         // Other applications on the same host must not receive the token.
-        edit(headers, header::SET_COOKIE, |cookie| cookie.replace("; Path=/;", &format!("; Path={self};")));
+        edit_cookies(headers, |cookie| cookie.set_path(self.to_string()));
         if !headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/html")) {
             return Response::from_parts(parts, body);
         }
@@ -116,6 +117,15 @@ fn edit(headers: &mut HeaderMap, name: HeaderName, change: impl Fn(&str) -> Stri
             *value = changed;
         }
     }
+}
+
+/// Changes each cookie that a response sets.
+fn edit_cookies(headers: &mut HeaderMap, change: impl Fn(&mut Cookie<'_>)) {
+    edit(headers, header::SET_COOKIE, |text| {
+        let Ok(mut cookie) = Cookie::parse(text) else { return text.to_owned() };
+        change(&mut cookie);
+        cookie.to_string()
+    });
 }
 
 /// Serves `routes` under the configured prefix or, without one, under the request's `X-Forwarded-Prefix`.
@@ -146,7 +156,7 @@ async fn translate(
         prefix.add_to_response(next.run(request).await).await
     };
     if is_https {
-        edit(response.headers_mut(), header::SET_COOKIE, |cookie| format!("{cookie}; Secure"));
+        edit_cookies(response.headers_mut(), |cookie| cookie.set_secure(true));
     }
     response
 }

@@ -31,6 +31,7 @@ use vtq::admin::Scope;
 
 use crate::access::Access;
 use crate::auth::Auth;
+use crate::cookies;
 use crate::guard::{self, Guard};
 use crate::query_error::QueryError;
 use crate::search::criteria::{Params, Search};
@@ -114,7 +115,7 @@ impl FromRequestParts<Arc<Watch>> for Visitor {
         if let Some(visitor) = parts.extensions.get::<Self>() {
             return Ok(visitor.clone());
         }
-        let zone = guard::cookie(&parts.headers, "vtq_zone");
+        let zone = cookies::get(&parts.headers, "vtq_zone");
         let access = parts.extensions.get::<Access>().cloned().ok_or(StatusCode::UNAUTHORIZED)?;
         // Only a visitor who can make changes may cause additional queries.
         if access.rights().may_act {

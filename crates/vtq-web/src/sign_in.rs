@@ -3,20 +3,21 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderName, StatusCode, Uri, header};
+use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
-use maud::{Markup, html};
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use cookie::time::Duration;
+use maud::{Html, html};
+use percent_encoding::percent_decode_str;
 use vtq::QueueName;
 use vtq::admin::Scope;
 
 use crate::access::{Access, Caller};
 use crate::auth::{Auth, Challenge, bearer, is_named_token};
-use crate::guard::{Guard, cookie};
+use crate::guard::Guard;
 use crate::query_error::QueryError;
-use crate::view;
 use crate::words::capitalize;
+use crate::{cookies, view};
 
 const NAMED_TOKEN_COOKIE: &str = "vtq_named_token";
 
@@ -82,8 +83,8 @@ impl Credentials {
         let headers = request.headers();
         Self {
             bearer: bearer(headers).map(str::to_owned),
-            named_cookie: cookie(headers, NAMED_TOKEN_COOKIE),
-            shared_cookie: cookie(headers, &auth.shared_cookie_name()),
+            named_cookie: cookies::get(headers, NAMED_TOKEN_COOKIE),
+            shared_cookie: cookies::get(headers, &auth.shared_cookie_name()),
             // A page in a local browser could otherwise set the header, and bypass the proxy.
             user: auth.proxy_user(request).filter(|_| guard.is_configured_host(headers)),
         }
@@ -115,7 +116,7 @@ impl Credentials {
 
 /// Returns the response for a caller who may not view this path. Only `/q/NAME` and below concern a single queue.
 fn forbidden(access: &Access, path: &str, queue: Option<&QueueName>) -> Option<Response> {
-    let deny = |title: &str, text: Markup| {
+    let deny = |title: &str, text: Html| {
         let page = notice(StatusCode::FORBIDDEN, title, text);
         challenge(Challenge::InsufficientScope(Scope::View), page)
     };
@@ -168,21 +169,13 @@ async fn set_cookie(auth: &Auth, token: &str, location: &str) -> Response {
         Ok(None) => return invalid_token(),
         Err(error) => return lookup_failed(error),
     };
-    let encoded = utf8_percent_encode(token, NON_ALPHANUMERIC);
-    let cookies = AppendHeaders([
-        (header::SET_COOKIE, format!("{name}={encoded}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000")),
-        remove_cookie(other),
-    ]);
+    let cookies = AppendHeaders([cookies::set(name, token, Duration::days(365)), cookies::remove(other)]);
     (cookies, Redirect::to(location)).into_response()
-}
-
-fn remove_cookie(name: &str) -> (HeaderName, String) {
-    (header::SET_COOKIE, format!("{name}=; Path=/; HttpOnly; SameSite=Lax; Max-Age=0"))
 }
 
 /// Removes the tokens from the browser. They stay valid.
 pub(crate) async fn sign_out(State(auth): State<Arc<Auth>>) -> Response {
-    let cookies = AppendHeaders([NAMED_TOKEN_COOKIE, &auth.shared_cookie_name()].map(remove_cookie));
+    let cookies = AppendHeaders([NAMED_TOKEN_COOKIE, &auth.shared_cookie_name()].map(cookies::remove));
     let text = html! { "To sign in again, open a link with a token." };
     (cookies, notice(StatusCode::OK, "You are signed out", text)).into_response()
 }
@@ -206,11 +199,11 @@ fn lookup_failed(error: vtq::Error) -> Response {
 }
 
 /// A page without navigation, which reveals nothing about the database.
-fn notice(status: StatusCode, title: &str, text: Markup) -> Response {
+fn notice(status: StatusCode, title: &str, text: Html) -> Response {
     let page = html! {
         (maud::DOCTYPE)
         html lang="en" {
-            head { meta charset="utf-8"; meta name="viewport" content="width=device-width"; title { "vtq" } style { (maud::PreEscaped(view::STYLE)) } }
+            head { meta charset="utf-8"; meta name="viewport" content="width=device-width"; title { "vtq" } style { (Html::from_already_escaped_const(view::STYLE)) } }
             body { main { h1 { (title) } p.lead { (text) } } }
         }
     };

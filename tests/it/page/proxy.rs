@@ -53,7 +53,7 @@ async fn forwarded_prefix_applies_to_links_redirects_and_the_cookie() {
 
     assert_eq!(login.headers()[header::LOCATION], "/vtq/");
     let cookie = login.headers()[header::SET_COOKIE].to_str().unwrap();
-    assert!(cookie.contains("; Path=/vtq;") && cookie.ends_with("; Secure"), "{cookie}");
+    assert!(cookie.contains("; Path=/vtq;") && cookie.contains("; Secure;"), "{cookie}");
     let links = paths(&text(forwarded("/", "/vtq").await).await);
     assert!(links.contains(&"/vtq/q/shop".to_owned()), "{links:?}");
     assert!(paths(&site.glance("/").await).contains(&"/q/shop".to_owned()));

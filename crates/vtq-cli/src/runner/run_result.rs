@@ -164,11 +164,6 @@ pub(super) fn tail(text: &str) -> String {
     format!("…{end}")
 }
 
-/// Returns the last character boundary at or before `at`.
-pub(super) fn char_start(text: &str, at: usize) -> usize {
-    (0..=at.min(text.len())).rev().find(|&position| text.is_char_boundary(position)).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

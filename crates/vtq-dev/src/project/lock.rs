@@ -1,32 +1,27 @@
 //! File locks that child processes can inherit.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::{Errno, retry_on_intr};
-
 use super::storage::private_file;
 use crate::Error;
 use crate::server::POLL;
 
 /// A lock that lasts until it is released, or until every process that has it closes it.
-///
-/// nix's `Flock` does not fit, because dropping one also takes the lock from the children.
 #[derive(Debug)]
 pub(super) struct Lock(File);
 
 impl Lock {
     pub(super) fn exclusive(path: &Path) -> Result<Self, Error> {
-        Self::take(path, FlockOperation::LockExclusive).map_err(Error::on("lock", path))
+        Self::take(path, File::lock).map_err(Error::on("lock", path))
     }
 
     pub(super) fn shared(path: &Path) -> Result<Self, Error> {
-        Self::take(path, FlockOperation::LockShared).map_err(Error::on("lock", path))
+        Self::take(path, File::lock_shared).map_err(Error::on("lock", path))
     }
 
     /// Returns the lock that this process has received as its standard input.
@@ -35,9 +30,9 @@ impl Lock {
         Ok(Self(file.map_err(|error| Error::caused("cannot open the inherited lock", error))?.into()))
     }
 
-    fn take(path: &Path, operation: FlockOperation) -> io::Result<Self> {
+    fn take(path: &Path, lock: fn(&File) -> io::Result<()>) -> io::Result<Self> {
         let file = private_file(path)?;
-        retry_on_intr(|| flock(&file, operation))?;
+        lock(&file)?;
         Ok(Self(file))
     }
 
@@ -47,16 +42,16 @@ impl Lock {
 
     /// Releases the lock for all processes that have it.
     pub(super) fn release(self) -> Result<(), Error> {
-        flock(&self.0, FlockOperation::Unlock).map_err(|errno| Error::caused("cannot release a lock", errno))
+        self.0.unlock().map_err(|error| Error::caused("cannot release a lock", error))
     }
 }
 
 /// Tells whether no process holds the lock. The test itself holds it for a moment.
 pub(super) fn is_free(path: &Path) -> Result<bool, Error> {
-    match Lock::take(path, FlockOperation::NonBlockingLockExclusive) {
-        Ok(_) => Ok(true),
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::WOULDBLOCK) => Ok(false),
-        Err(error) => Err(Error::on("lock", path)(error)),
+    match private_file(path).map_err(Error::on("lock", path))?.try_lock() {
+        Ok(()) => Ok(true),
+        Err(TryLockError::WouldBlock) => Ok(false),
+        Err(TryLockError::Error(error)) => Err(Error::on("lock", path)(error)),
     }
 }
 

@@ -32,7 +32,7 @@ impl Storage {
         let name = root.file_name().unwrap_or_default().to_string_lossy();
         let name: String = name.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
         let digest = Sha256::digest(root.as_os_str().as_bytes());
-        let digest: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::encode(&digest[..8]);
         Ok(Self(data_home()?.join(PROJECTS).join(format!("{name}_{digest}"))))
     }
 

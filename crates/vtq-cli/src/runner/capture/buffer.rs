@@ -1,6 +1,5 @@
 //! A bounded buffer for a command's output.
 
-use super::super::run_result::char_start;
 use super::super::stack_trace::{Cause, Finder};
 
 /// The sizes of the retained head and tail, in bytes. Together they fit in an attempt's error detail.
@@ -78,14 +77,14 @@ impl Buffer {
 /// Decodes the bytes, and keeps at most the first `most` bytes of the text.
 fn first(bytes: &[u8], most: usize) -> String {
     let text = text(bytes);
-    text[..char_start(&text, most)].trim_end_matches('\u{FFFD}').trim().to_owned()
+    text[..text.floor_char_boundary(most)].trim_end_matches('\u{FFFD}').trim().to_owned()
 }
 
 /// Decodes the bytes, and keeps at most the last `most` bytes of the text.
 fn last(bytes: &[u8], most: usize) -> String {
     let text = text(bytes);
     let start = match text.len().checked_sub(most) {
-        Some(surplus @ 1..) => char_start(&text, surplus + 3),
+        Some(surplus @ 1..) => text.floor_char_boundary(surplus + 3),
         _ => 0,
     };
     text[start..].trim().to_owned()

@@ -9,7 +9,7 @@ use vtq::{Context, Failure};
 
 use super::super::html::title;
 use super::super::result;
-use super::super::run_result::{RunResult, char_start};
+use super::super::run_result::RunResult;
 use super::retry_after::retry_after;
 use super::secrets::Secrets;
 use crate::args::start::FinalStatuses;
@@ -56,7 +56,12 @@ impl HttpResponse {
         // A slow body is not an error: the status decides the outcome.
         let is_broken = timeout(READ_LIMIT, read).await.unwrap_or(false);
         let text = secrets.hide(String::from_utf8_lossy(&kept).trim());
-        Self { status, retry_after, text: text[..char_start(&text, KEPT)].trim_end().to_owned(), is_broken }
+        Self {
+            status,
+            retry_after,
+            text: text[..text.floor_char_boundary(KEPT)].trim_end().to_owned(),
+            is_broken,
+        }
     }
 
     pub(super) fn classify(self, finals: &FinalStatuses) -> RunResult {

@@ -36,7 +36,7 @@ impl Idempotency {
             .ok_or_else(|| Problem::invalid("Idempotency-Key must be 1 to 255 printable ASCII characters"))?;
         let body =
             ExactJson::parse(body).map_err(|error| Problem::invalid(format!("invalid body: {error}")))?;
-        let digest = Sha256::digest(body.text().get()).iter().map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::encode(Sha256::digest(body.text().get()));
         Ok(Some(Self { key: key.to_owned(), digest }))
     }
 
