@@ -18,13 +18,12 @@ use vtq::{ErrorKind, KIND_HEADER, Outgoing, QueueOptions, Vtq};
 use self::jobs::JobEntry;
 use self::undeclared::Declared;
 
-/// The latest version of the protocol, which includes the manifest's format. All earlier ones are supported.
-const PROTOCOL: u32 = 2;
+/// The version of the protocol, which includes the manifest's format.
+pub(crate) const PROTOCOL: u32 = 2;
 
 /// A validated manifest.
 #[derive(Debug)]
 pub(crate) struct Manifest {
-    pub(crate) protocol: u32,
     pub(crate) worker: WorkerEntry,
     queues: Vec<QueueEntry>,
     jobs: Vec<JobEntry>,
@@ -115,8 +114,8 @@ impl Manifest {
         // Check the version first, because another version may have other keys.
         let Version { protocol } = serde_json::from_slice(text).context("the manifest is invalid")?;
         ensure!(
-            (1..=PROTOCOL).contains(&protocol),
-            "the package uses protocol {protocol}, but vtq {} supports 1 to {PROTOCOL}: install matching versions",
+            protocol == PROTOCOL,
+            "the package uses protocol {protocol}, but vtq {} uses protocol {PROTOCOL}: install matching versions",
             env!("CARGO_PKG_VERSION")
         );
         let Document { worker, mut queues, jobs, subscriptions, schedules, .. } =
@@ -152,7 +151,7 @@ impl Manifest {
             built.push((entry, schedule));
         }
         let (jobs, subscriptions) = (jobs.unwrap_or_default(), subscriptions.unwrap_or_default());
-        Ok(Self { protocol, worker, queues, jobs, subscriptions, schedules: built })
+        Ok(Self { worker, queues, jobs, subscriptions, schedules: built })
     }
 
     /// Returns the queues and patterns for which the application defines jobs, each with its job kinds.

@@ -29,8 +29,8 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use vtq::worker::{Availability, Outcome};
-use vtq::{CancelCause, Context, Failure, Message, events};
+use vtq::worker::{Availability, CancelCause, Outcome};
+use vtq::{Context, Failure, Message, events};
 
 use self::pool::{Pool, Wanted};
 use self::process::{Exited, POLL_INTERVAL, Process, ReplyError, Request};

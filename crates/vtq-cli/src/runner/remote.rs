@@ -72,7 +72,7 @@ use super::log::{Level, Line, Log};
 use super::progress::Progress;
 use super::reply::parse_as;
 use super::shutdown::Shutdown;
-use crate::manifest::Manifest;
+use crate::manifest::PROTOCOL;
 
 /// How often the calls in flight are checked.
 const TICK: Duration = Duration::from_millis(100);
@@ -87,7 +87,6 @@ pub(crate) struct Remote(Arc<Inner>);
 struct Inner {
     location: Location,
     sharing: Sharing,
-    protocol: u32,
     grace: Duration,
     log: Log,
     shutdown: Shutdown,
@@ -152,23 +151,13 @@ impl Sent {
 }
 
 impl Remote {
-    fn new(
-        location: Location,
-        sharing: Sharing,
-        manifest: &Manifest,
-        grace: Duration,
-        log: &Log,
-        shutdown: &Shutdown,
-    ) -> Self {
+    fn new(location: Location, sharing: Sharing, grace: Duration, log: &Log, shutdown: &Shutdown) -> Self {
         let outbox = Arc::new(Outbox::default());
-        if manifest.protocol >= 2 {
-            let outbox = outbox.clone();
-            log.forward(move |line| outbox.push(line));
-        }
+        let forwarded = outbox.clone();
+        log.forward(move |line| forwarded.push(line));
         Self(Arc::new(Inner {
             location,
             sharing,
-            protocol: manifest.protocol,
             grace,
             log: log.clone(),
             shutdown: shutdown.clone(),
@@ -199,7 +188,7 @@ impl Remote {
 
     pub(crate) fn send_ready(&self, worker_id: &str) {
         if let Some(process) = self.state().processes.first() {
-            process.writer.send(&Outbound::Ready { protocol: self.0.protocol, worker_id });
+            process.writer.send(&Outbound::Ready { protocol: PROTOCOL, worker_id });
         }
     }
 
@@ -219,7 +208,7 @@ impl Remote {
     fn add<T>(&self, writer: Writer, pid: u32, kinds: Kinds, prepare: impl FnOnce(&mut Process) -> T) -> T {
         let state = &mut *self.state();
         state.last_id += 1;
-        let mut process = Process::new(state.last_id, pid, writer, self.0.protocol, kinds);
+        let mut process = Process::new(state.last_id, pid, writer, kinds);
         let prepared = prepare(&mut process);
         for other in state.processes.iter().filter(|other| other.end.is_none() && other.is_connected) {
             state.overlaps.record_start(process.role, other.role);

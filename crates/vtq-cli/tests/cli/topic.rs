@@ -64,7 +64,7 @@ async fn a_published_message_reaches_each_subscriber() {
 async fn a_manifest_declares_subscriptions_and_schedule_keys() {
     let cli = Cli::with_queues(&[]).await;
     let manifest = json!({
-        "protocol": 1,
+        "protocol": 2,
         "queues": [{"name": "mails"}],
         "subscriptions": [{"queue": "mails", "pattern": "a.*", "kind": "k", "priority": 0, "max_attempts": 3, "policy": {"timeout": 5}}],
         "schedules": [

@@ -1,4 +1,4 @@
-//! `--socket-fd` and `vtq migrate --manifest`. The test is a language package that uses protocol 1, as released ones do.
+//! `--socket-fd` and `vtq migrate --manifest`. The test is a language package.
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -21,7 +21,7 @@ struct Package {
 }
 
 fn manifest() -> Value {
-    json!({"protocol": 1, "queues": [{"name": "q", "kinds": ["a", "b"]}]})
+    json!({"protocol": 2, "queues": [{"name": "q", "kinds": ["a", "b"]}]})
 }
 
 fn schedule(cron: &str) -> Value {
@@ -49,7 +49,8 @@ impl Package {
     }
 
     async fn send(&mut self, frame: &Value) {
-        self.socket.write_all(format!("{frame}\n").as_bytes()).await.unwrap();
+        // An answer can arrive after the engine has exited. Its last frames remain to be read.
+        let _ = self.socket.write_all(format!("{frame}\n").as_bytes()).await;
     }
 
     async fn reply(&mut self, job: &Value, mut result: Value) {
@@ -57,24 +58,27 @@ impl Package {
         self.send(&result).await;
     }
 
+    /// Returns the next frame that concerns a job or the worker. It starts each job, and adds its payload to the frame.
     async fn expect(&mut self, expected: &str) -> Value {
-        let mut line = String::new();
-        timeout(LIMIT, self.socket.read_line(&mut line)).await.expect(expected).unwrap();
-        let frame: Value =
-            serde_json::from_str(&line).unwrap_or_else(|_| panic!("expected {expected}: {line:?}"));
-        assert_eq!(frame["type"], expected, "{frame}");
-        frame
-    }
-
-    /// Skips pings and log lines.
-    async fn expect_later(&mut self, expected: &str) -> Value {
         loop {
             let mut line = String::new();
             timeout(LIMIT, self.socket.read_line(&mut line)).await.expect(expected).unwrap();
-            let frame: Value = serde_json::from_str(line.split('\t').next().unwrap()).expect(expected);
-            if !matches!(frame["type"].as_str(), Some("ping" | "log" | "marker" | "ready")) {
-                assert_eq!(frame["type"], expected, "{frame}");
-                return frame;
+            let (frame, payload) = line.split_once('\t').unwrap_or((&line, ""));
+            let mut frame: Value =
+                serde_json::from_str(frame).unwrap_or_else(|_| panic!("expected {expected}: {line:?}"));
+            match frame["type"].as_str().unwrap() {
+                "ping" => self.send(&json!({"type": "pong"})).await,
+                "log" => self.send(&json!({"type": "logged", "id": frame["id"]})).await,
+                "outcome" => self.reply(&frame, json!({"outcome": "done"})).await,
+                "marker" | "stopping" if frame["type"] != expected => {}
+                found => {
+                    assert_eq!(found, expected, "{frame}");
+                    if found == "job" {
+                        self.send(&json!({"type": "started", "id": frame["id"], "on": "thread"})).await;
+                        frame["payload"] = payload.trim_end().into();
+                    }
+                    return frame;
+                }
             }
         }
     }
@@ -266,6 +270,7 @@ async fn errors_are_reported_in_a_frame() {
     };
     for (manifest, frame, words) in [
         (json!({"protocol": 3, "new": 1}), None, "uses protocol 3, but"),
+        (with("protocol", json!(1)), None, "uses protocol 1, but"),
         (with("queus", json!([])), None, "unknown field `queus`"),
         (with("queues", json!([])), None, "queue `q`: the application defines no job"),
         (
@@ -298,7 +303,7 @@ async fn migrate_applies_a_manifest() {
     let world = World::new().await;
     let queues =
         json!([{"name": "q", "options": {"max_attempts": 8, "on_dead": "alerts"}}, {"name": "alerts"}]);
-    let manifest = json!({"protocol": 1, "queues": queues, "schedules": [schedule("@yearly")]});
+    let manifest = json!({"protocol": 2, "queues": queues, "schedules": [schedule("@yearly")]});
     std::fs::write(world.path("app.json"), manifest.to_string()).unwrap();
 
     for _ in 0..2 {
@@ -321,7 +326,7 @@ async fn worker_runs_although_its_role_cannot_apply_the_manifest() {
     world.client.batch_execute(&grant).await.unwrap();
     world.send_with("1", KIND_A).await;
     let queues = json!([{"name": "q", "kinds": ["a"], "options": {"max_attempts": 8}}]);
-    let manifest = json!({"protocol": 1, "queues": queues, "schedules": [schedule("@yearly")]});
+    let manifest = json!({"protocol": 2, "queues": queues, "schedules": [schedule("@yearly")]});
     let mut command = world.command(&["--socket-fd", "0", "--queues", "q"]);
     command.env("PGOPTIONS", format!("-c role={role}"));
 
@@ -335,7 +340,7 @@ async fn worker_runs_although_its_role_cannot_apply_the_manifest() {
 async fn pattern_takes_only_queues_for_which_the_manifest_has_jobs() {
     let world = World::new().await;
     world.send_with("1", KIND_A).await;
-    let manifest = json!({"protocol": 1, "queues": [{"name": "tenant_*", "kinds": ["sync"]}]});
+    let manifest = json!({"protocol": 2, "queues": [{"name": "tenant_*", "kinds": ["sync"]}]});
     let mut package =
         Package::spawn(world.command(&["--socket-fd", "0", "--queues", "*: 2"]), &manifest).await;
     package.expect("ready").await;
@@ -358,15 +363,14 @@ async fn pattern_takes_only_queues_for_which_the_manifest_has_jobs() {
 async fn process_learns_that_the_drain_has_begun_and_finishes_its_job() {
     let world = World::new().await;
     world.send_with("1", KIND_A).await;
-    let manifest = json!({"protocol": 2, "queues": [{"name": "q", "kinds": ["a"]}]});
-    let mut package = Package::spawn(world.command(&["--socket-fd", "0", "--queues", "q"]), &manifest).await;
-    let job = package.expect_later("job").await;
+    let mut package = Package::start(&world, &["--queues", "q"]).await;
+    let job = package.expect("job").await;
 
     kill(package.pid(), Signal::SIGTERM).unwrap();
 
-    package.expect_later("stopping").await;
+    package.expect("stopping").await;
     package.reply(&job, json!({"outcome": "done"})).await;
-    assert_eq!(package.expect_later("stopped").await["done"], 1);
+    assert_eq!(package.expect("stopped").await["done"], 1);
 }
 
 #[tokio::test]
@@ -405,13 +409,14 @@ async fn kind_that_the_manifest_lacks_is_unknown_only_if_the_process_does_not_fi
     let mut manifest = manifest();
     manifest["worker"] = json!({"finds_kinds": true});
     let mut package = Package::spawn(world.command(&["--socket-fd", "0", "--queues", "q"]), &manifest).await;
+    package.expect("ready").await;
     let busy = json!({"class": "Busy", "message": "try later"});
 
     for result in [
         json!({"outcome": "defer", "delay": 0, "error": busy, "has_failed": true}),
         json!({"outcome": "retry", "error": {"class": "UnknownKind", "message": "no such class"}}),
     ] {
-        let job = package.expect_later("job").await;
+        let job = package.expect("job").await;
         package.reply(&job, result).await;
     }
 

@@ -125,7 +125,7 @@ pub(super) async fn run_in_children(
         _ = signals.next() => return Ok(Exit::Done),
     };
     let service = Service::new(global, args, Some(&manifest))?;
-    let mut children = starting.supervise(&manifest, args.grace, &service.log, &service.shutdown);
+    let mut children = starting.supervise(args.grace, &service.log, &service.shutdown);
     forwarded.into_iter().for_each(|(signal, received)| children.forward(signal, received));
     let mut abort = pin!(async {
         tokio::select! {

@@ -186,11 +186,8 @@ fn builder(
     let (log, name) = (log.clone(), name.clone());
     let margin = if remote.is_some() { Duration::ZERO } else { REAP_MARGIN };
     let mut builder = Worker::builder(vtq);
-    if let Some(remote) = &remote {
-        builder = builder.readiness(remote.readiness());
-    }
-    if let Some(remote) = remote.clone().filter(Remote::wants_outcomes) {
-        builder = builder.on_swept(move |queue, letter| {
+    if let Some(remote) = remote.clone() {
+        builder = builder.readiness(remote.readiness()).on_swept(move |queue, letter| {
             let remote = remote.clone();
             async move { remote.report_swept(queue, letter).await }
         });

@@ -89,15 +89,9 @@ impl Starting {
     }
 
     /// Lets the processes receive jobs, and replaces them from now on.
-    pub(crate) fn supervise(
-        self,
-        manifest: &Manifest,
-        grace: Duration,
-        log: &Log,
-        shutdown: &Shutdown,
-    ) -> Children {
+    pub(crate) fn supervise(self, grace: Duration, log: &Log, shutdown: &Shutdown) -> Children {
         let Self { launcher, sharing, processes } = self;
-        let remote = Remote::new(Location::Supervised, sharing, manifest, grace, log, shutdown);
+        let remote = Remote::new(Location::Supervised, sharing, grace, log, shutdown);
         let mut place_ct = PLACES_PER_SEAT * launcher.seat_ct;
         if let Sharing::OnlyOne { slots } = sharing {
             place_ct = place_ct.max(slots + 1);

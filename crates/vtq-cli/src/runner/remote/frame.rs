@@ -66,9 +66,6 @@ pub(super) struct Job<'a> {
     pub(super) limit: Option<Limit>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) revocable: bool,
-    /// Only in protocol 1. Later, the payload follows the frame, and needs no escaping.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) payload: Option<&'a str>,
 }
 
 /// How many jobs of a worker pool a process that holds spares may run at once.

@@ -148,13 +148,6 @@ impl Launcher {
             Ok(Some(line)) = reader.line() => Manifest::parse(line),
             status = child.wait() => Err(anyhow::anyhow!("the handler process {} at startup", describe(status?))),
         };
-        let manifest = manifest.and_then(|manifest| {
-            anyhow::ensure!(
-                manifest.protocol >= 2,
-                "--spawn needs protocol 2, but the package uses protocol 1"
-            );
-            Ok(manifest)
-        });
         let manifest = manifest.inspect_err(|_| writer.close())?;
         let pid = manifest.worker.pid.map_or(child.pid(), NonZeroU32::get);
         Ok((Started { child, pid, reader, writer, kinds: manifest.kinds()?.into(), role }, manifest))

@@ -87,17 +87,11 @@ impl Attempt {
             headers: self.headers.as_deref().map(RawValue::get),
             limit: None,
             revocable: false,
-            payload: None,
         }
     }
 }
 
 impl Remote {
-    /// Returns whether the application accepts `outcome` frames.
-    pub(crate) fn wants_outcomes(&self) -> bool {
-        self.0.protocol >= 2
-    }
-
     /// Arranges for the report of an attempt's outcome, once that is recorded.
     pub(super) async fn report_outcome(
         &self,
@@ -105,9 +99,6 @@ impl Remote {
         context: &Context,
         origin: Option<Origin>,
     ) {
-        if !self.wants_outcomes() {
-            return;
-        }
         let (remote, recorded) = (self.clone(), context.on_recorded());
         let permit = self.0.reports.pending.clone().acquire_owned().await;
         tokio::spawn(async move {

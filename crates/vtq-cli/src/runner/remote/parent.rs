@@ -78,7 +78,7 @@ impl Parent {
         log: &Log,
         shutdown: &Shutdown,
     ) -> anyhow::Result<Remote> {
-        let remote = Remote::new(Location::Parent, Sharing::Many, manifest, grace, log, shutdown);
+        let remote = Remote::new(Location::Parent, Sharing::Many, grace, log, shutdown);
         self.remote = Some((
             remote.clone(),
             remote.add(self.writer.clone(), self.pid, manifest.kinds()?.into(), |process| process.id),

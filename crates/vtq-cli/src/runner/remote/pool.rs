@@ -15,7 +15,6 @@ use super::outcome::{Attempt, Origin};
 use super::process::{Call, Company, Crash, End, Link, Process, Reply, Role, Work};
 use super::request::Request;
 use super::sharing::Sharing;
-use super::unsent::Payload;
 use super::{Remote, Sent, Target, steps};
 use crate::args::start::{CapsuleArg, StartArgs};
 use crate::manifest::Manifest;
@@ -185,11 +184,10 @@ impl Pool {
         let call = Call { work: Work::Job(context.clone()), company, limit, is_revocable };
         let attempt = Arc::new(Attempt::new(message, kind.unwrap_or_default(), context));
         let sent = may_know_kind.then(|| {
-            let (sent, is_inline) = (Sent::new(process, id, call), self.remote.0.protocol == 1);
-            let (mut job, payload) = (attempt.frame(id), Some(attempt.payload.get()));
-            (job.limit, job.payload) = (limit, payload.filter(|_| is_inline));
-            job.revocable = is_revocable;
-            process.writer.send_with(&Outbound::Job(job), (!is_inline).then(|| attempt.clone() as Payload));
+            let sent = Sent::new(process, id, call);
+            let mut job = attempt.frame(id);
+            (job.limit, job.revocable) = (limit, is_revocable);
+            process.writer.send_with(&Outbound::Job(job), Some(attempt.clone()));
             process.job_ct += 1;
             if Some(process.job_ct) == self.max_jobs {
                 let why = format!("it has been sent {} jobs", process.job_ct);

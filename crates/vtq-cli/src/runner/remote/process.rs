@@ -193,8 +193,6 @@ pub(super) struct Process {
     /// When a stop signal has reached it.
     pub(super) signalled_at: Option<Instant>,
     pub(super) pulse: Pulse,
-    /// In protocol 1, a handler starts when it is sent, and the process answers no pings.
-    is_legacy: bool,
     calls: HashMap<u64, InFlight>,
     /// The number of jobs in flight for each pool that has spares.
     job_cts: Vec<usize>,
@@ -213,9 +211,9 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(id: u64, pid: u32, writer: Writer, protocol: u32, kinds: Kinds) -> Self {
+    pub(super) fn new(id: u64, pid: u32, writer: Writer, kinds: Kinds) -> Self {
         let now = Instant::now();
-        let marker = Marker::new().filter(|_| protocol >= 2);
+        let marker = Marker::new();
         if let Some(path) = marker.as_ref().and_then(Marker::path) {
             writer.send(&Outbound::Marker { path: &path });
         }
@@ -238,7 +236,6 @@ impl Process {
             job_ct: 0,
             signalled_at: None,
             pulse: Pulse::new(now),
-            is_legacy: protocol == 1,
             calls: HashMap::new(),
             job_cts: Vec::new(),
             last_call: 0,
@@ -285,7 +282,7 @@ impl Process {
 
     /// Tells the process once that the worker has begun to drain.
     pub(super) fn announce_stop(&mut self, grace: Duration) {
-        if !self.is_legacy && !std::mem::replace(&mut self.knows_of_stop, true) {
+        if !std::mem::replace(&mut self.knows_of_stop, true) {
             self.writer.send(&Outbound::Stopping { grace_ms: grace.as_millis() });
         }
     }
@@ -338,9 +335,7 @@ impl Process {
             self.job_cts[pool] += 1;
         }
         self.last_call = id;
-        if self.is_legacy {
-            self.start(id, RunsOn::Thread, now);
-        } else if self.marker.is_some() {
+        if self.marker.is_some() {
             let word = pool.unwrap_or_default();
             self.unmarked.resize_with(self.unmarked.len().max(word + 1), VecDeque::new);
             self.unmarked[word].push_back((id, now));
@@ -480,7 +475,7 @@ impl Process {
         let named = [self.on_stack, self.pulse.blocker(now), self.isolated_call()];
         let sample =
             self.pulse.sample(now, named.into_iter().flatten().find(|id| self.calls.contains_key(id)));
-        if !self.is_legacy && self.has_calls() {
+        if self.has_calls() {
             self.writer.send(&Outbound::Ping);
             self.pulse.pinged(now);
         }
