@@ -180,7 +180,7 @@ BEGIN
     LIMIT 1;
     -- If the queue is new, a table of that name in another schema is unrelated: it belongs to another application, or
     -- to an older vtq schema that was renamed.
-    IF moved_table IS NOT NULL AND to_regproc(vtq._per_queue_function(queue, 'read')) IS NOT NULL THEN
+    IF moved_table IS NOT NULL AND to_regproc(vtq._per_queue_function(queue, 'ack')) IS NOT NULL THEN
         RAISE EXCEPTION 'a table of queue "%" has been moved to %', queue, moved_table
             USING ERRCODE = 'VT004', SCHEMA = 'vtq', TABLE = queue, CONSTRAINT = 'table_moved',
                 HINT = format('Move it back: ALTER TABLE %s SET SCHEMA vtq;', moved_table);

@@ -5,7 +5,7 @@
 
 -- vtq._repair_catalog: repairs the shared tables and their sequences, and reports what only an operator can repair.
 --   writes   as vtq.create_queue
--- `vtq migrate` has already restored each lost queue in a separate transaction, unless it is an older program.
+-- `vtq migrate` has already restored each lost queue in a separate transaction.
 CREATE OR REPLACE FUNCTION vtq._repair_catalog()
 RETURNS SETOF text
 LANGUAGE plpgsql
@@ -13,7 +13,6 @@ SET search_path = pg_catalog
 SET client_min_messages = warning
 AS $$
 BEGIN
-    RETURN QUERY SELECT r FROM vtq._lost_queues() AS l CROSS JOIN LATERAL vtq._restore_queue(l) AS r;
     RETURN QUERY SELECT r FROM vtq._advance_sequences(NULL) AS r;
     RETURN QUERY SELECT format('%s: %s. To fix it, run: %s', d.object, d.says, d.remedy) FROM vtq._doctor_search_path() AS d;
     PERFORM vtq._move_old_rows(), vtq._convert_old_batches()

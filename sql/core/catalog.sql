@@ -67,7 +67,7 @@ BEGIN
         RAISE EXCEPTION 'queue "%" does not exist: it was renamed to "%"', queue, renamed
             USING ERRCODE = 'VT001', SCHEMA = 'vtq', TABLE = queue, CONSTRAINT = 'queue_renamed';
     END IF;
-    IF to_regclass(format('vtq.%I', queue)) IS NOT NULL AND to_regproc(vtq._per_queue_function(queue, 'read')) IS NOT NULL
+    IF to_regclass(format('vtq.%I', queue)) IS NOT NULL AND to_regproc(vtq._per_queue_function(queue, 'ack')) IS NOT NULL
         -- Under an older snapshot, the queue may simply be new.
         AND current_setting('transaction_isolation') = 'read committed'
     THEN

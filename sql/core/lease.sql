@@ -72,19 +72,6 @@ BEGIN
     IF to_regproc(vtq._per_queue_function(queue, 'end')) IS NULL THEN
         PERFORM vtq._no_queue(queue);
     END IF;
-    IF vtq._may_have_steps() AND vtq._is_from_old_worker(errors::text) THEN
-        FOR i IN 1..cardinality(msg_ids) LOOP
-            CONTINUE WHEN actions[i] NOT IN ('fail', 'dead_letter') OR vtq._is_from_old_worker(errors[i]::text) IS NOT TRUE;
-            CONTINUE WHEN NOT EXISTS (
-                SELECT FROM vtq._readable_step AS s
-                WHERE s.queue = _end_deliveries.queue AND s.msg_id = msg_ids[i] AND s.kind = 'failure'
-            );
-            actions[i] := 'defer';
-            errors[i] := NULL;
-            waits[i] := interval '1 s' + random() * interval '4 s';
-            reasons[i] := vtq._old_worker_reason();
-        END LOOP;
-    END IF;
     EXECUTE 'SELECT * FROM ' || vtq._per_queue_function(queue, 'end') || '($1, $2, $3, $4, $5, $6, $7)' INTO outcomes, vts
     USING msg_ids, read_cts, actions, errors, waits, reasons, holder;
     FOR i IN 1..cardinality(msg_ids) LOOP

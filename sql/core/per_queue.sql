@@ -22,25 +22,22 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     owner_name name := (
-        SELECT pg_get_userbyid(p.proowner) FROM pg_catalog.pg_proc AS p WHERE p.oid = to_regproc(vtq._per_queue_function(queue, 'read'))
+        SELECT pg_get_userbyid(p.proowner) FROM pg_catalog.pg_proc AS p WHERE p.oid = to_regproc(vtq._per_queue_function(queue, 'ack'))
     );
     outdated regprocedure;
     expected record;
     is_outdated boolean := false;
 BEGIN
     BEGIN
-        -- An earlier release may have built other functions, or a read with fewer columns, which CREATE OR REPLACE cannot add.
+        -- An earlier release may have built other functions.
         FOR outdated IN
             SELECT f.function FROM vtq._installed_functions(queue) AS f
             JOIN pg_catalog.pg_proc AS p ON p.oid = f.function
-            WHERE f.is_owned AND CASE f.operation
-                WHEN 'read' THEN 'max_attempts' <> ALL (p.proargnames)
-                ELSE f.operation <> ALL (vtq._per_queue_operations()) AND NOT EXISTS (
-                    SELECT FROM vtq._installed_functions(queue) AS caller WHERE NOT caller.is_owned AND strpos(caller.body, p.proname) > 0
-                )
-            END
+            WHERE f.is_owned AND f.operation <> ALL (vtq._per_queue_operations()) AND NOT EXISTS (
+                SELECT FROM vtq._installed_functions(queue) AS caller WHERE NOT caller.is_owned AND strpos(caller.body, p.proname) > 0
+            )
         LOOP
-            IF outdated = to_regproc(vtq._per_queue_function(queue, 'read')) OR vtq._retire(outdated) THEN
+            IF vtq._retire(outdated) THEN
                 EXECUTE format('DROP FUNCTION %s', outdated);
             END IF;
         END LOOP;
@@ -68,7 +65,7 @@ BEGIN
         END LOOP;
         IF (SELECT bool_and(f.is_owned) FROM vtq._installed_functions(queue) AS f) THEN
             EXECUTE format(
-                'COMMENT ON FUNCTION %s IS %L', vtq._per_queue_function(queue, 'read'), vtq._functions_comment(queue)
+                'COMMENT ON FUNCTION %s IS %L', vtq._per_queue_function(queue, 'ack'), vtq._functions_comment(queue)
             );
         END IF;
     EXCEPTION WHEN insufficient_privilege THEN
@@ -130,7 +127,7 @@ AS $$
 DECLARE
     comment text;
 BEGIN
-    comment := obj_description(to_regproc(vtq._per_queue_function(queue, 'read')), 'pg_proc');
+    comment := obj_description(to_regproc(vtq._per_queue_function(queue, 'ack')), 'pg_proc');
     RETURN CASE WHEN comment IS NULL THEN false ELSE comment = vtq._functions_comment(queue) END;
 EXCEPTION WHEN insufficient_privilege THEN
     RETURN false;

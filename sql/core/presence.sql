@@ -63,7 +63,6 @@ BEGIN
     EXECUTE format(
         'SELECT m.backend_pid FROM vtq.%I AS m WHERE m.msg_id = $1 AND m.backend_read_ct = m.read_ct AND vtq._is_leased(m)', queue
     ) INTO backend USING msg_id;
-    backend := coalesce(backend, vtq._old_backend_pid(queue, msg_id));
     IF backend IS NULL THEN
         RETURN NULL;
     END IF;

@@ -31,7 +31,8 @@ $$;
 -- vtq._describe_deliveries: what a worker needs to know about leased messages with a key or with earlier deliveries.
 --   queue, msg_ids   the messages
 --   has_earlier      whether any of them may have been suspended or deferred
---   returns  key, has_lane, key_limit: as in vtq._held_keys, with a null key for a message that holds none ·
+--   returns  key: the lane, or else the unique key; null for a message that holds none · has_lane ·
+--            key_limit: how many messages of the queue may hold the key at once ·
 --            due_since: the start of its wait time · earlier_run: seconds, as in vtq._earlier_run_sql
 --   index    primary keys
 --   raises   VT001

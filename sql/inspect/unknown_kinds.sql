@@ -6,7 +6,7 @@
 CREATE OR REPLACE FUNCTION vtq._lacked_handler(a anyelement)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    SELECT (a.error_code = vtq._unknown_kind_code() OR a.error_class = 'UnknownKind' OR vtq._is_old_unknown_kind(a.reason)) IS TRUE
+    SELECT (a.error_code = vtq._unknown_kind_code() OR a.error_class = 'UnknownKind') IS TRUE
 $$;
 
 -- vtq._lacked_handler_sql: whether the last delivery of a message has found no handler.

@@ -1,7 +1,7 @@
 -- Schedules with a fixed interval. Their cron is stored as "@every 5400s".
 --
 -- The runs are the multiples of the interval since the Unix epoch, so a deployment cannot shift them. The database
--- computes them, because workers before 0.5.0 cannot.
+-- computes them.
 
 -- vtq._check_interval: validates an expression that begins with @every.
 --   returns  its stored form; null for any other expression

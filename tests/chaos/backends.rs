@@ -1,7 +1,7 @@
 //! Backends are killed, each at its turn and at random.
 
 use tokio_postgres::Client;
-use vtq::WorkerEvent;
+use vtq::worker::WorkerEvent;
 use vtq_tests::wait_until;
 
 use crate::clock::now;

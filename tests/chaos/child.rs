@@ -6,7 +6,8 @@ use std::thread::JoinHandle;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use vtq::{CancelCause, Capsule, Context, Lease, Message, Worker};
+use vtq::worker::{CancelCause, Capsule};
+use vtq::{Context, Lease, Message, Worker};
 
 use crate::clock::now;
 use crate::harness::{Stage, options};
@@ -113,7 +114,7 @@ fn say(line: &str) {
     let _ = std::io::stdout().write_all(format!("{MARK}{line}\n").as_bytes());
 }
 
-async fn handle(message: Message, context: Context) -> vtq::Outcome {
+async fn handle(message: Message, context: Context) -> vtq::worker::Outcome {
     let lease = message.lease;
     let (read_at, leased_until) = lease_period(&message);
     say(&format!("begin {} {} {} {read_at} {leased_until}", lease.id, lease.read_ct, now()));
@@ -132,7 +133,7 @@ async fn worker() {
     let slots = std::env::var(SLOTS).unwrap().parse().unwrap();
     let vtq = options(&url).lazy().unwrap();
     let queues = std::env::var(QUEUES).unwrap();
-    let capsule = Capsule::new(queues.split(','), vtq::handler_fn(handle)).concurrency(slots);
+    let capsule = Capsule::new(queues.split(','), vtq::worker::handler_fn(handle)).concurrency(slots);
     let worker = Worker::builder(&vtq).capsule(capsule).build().unwrap();
     let (owned, orphaned) = tokio::sync::oneshot::channel::<()>();
     // Its input ends when it is to stop, and at the latest when the test's process does.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use tokio_postgres::Client;
-use vtq::{ConnectOptions, Vtq, WorkerEvent};
+use vtq::worker::WorkerEvent;
+use vtq::{ConnectOptions, Vtq};
 use vtq_dev::{Cluster, StopMode};
 use vtq_tests::{connect, wait_until};
 

@@ -9,9 +9,8 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, oneshot};
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
-use vtq::{
-    Capsule, ConnectOptions, Context, Message, QueueOptions, Stopped, Vtq, Worker, WorkerBuilder, WorkerEvent,
-};
+use vtq::worker::{Capsule, Stopped, WorkerBuilder, WorkerEvent};
+use vtq::{ConnectOptions, Context, Message, QueueOptions, Vtq, Worker};
 use vtq_dev::{Builder, Cluster};
 use vtq_tests::{Events, connect, wait_until};
 
@@ -183,7 +182,7 @@ impl<C> Stage<C> {
     ) {
         let number = self.next_number();
         let runs = self.runs.clone();
-        let handler = vtq::handler_fn(move |message: Message, context: Context| {
+        let handler = vtq::worker::handler_fn(move |message: Message, context: Context| {
             let runs = runs.clone();
             async move {
                 let _ends = runs.begin(number, &message);

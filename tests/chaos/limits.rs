@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use tokio_postgres::Client;
-use vtq::WorkerEvent;
+use vtq::worker::WorkerEvent;
 use vtq_tests::wait_until;
 
 use crate::clock::now;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use vtq::{ConnectOptions, WorkerEvent};
+use vtq::ConnectOptions;
+use vtq::worker::WorkerEvent;
 use vtq_tests::wait_until;
 
 use crate::clock::now;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use vtq::{Context, Failure, Job, Message, Transaction};
+use vtq::worker::Transaction;
+use vtq::{Context, Failure, Job, Message};
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -4,7 +4,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use futures_util::future::{join3, select_all};
-use vtq::{ConnectOptions, QueueOptions, WorkerEvent};
+use vtq::worker::WorkerEvent;
+use vtq::{ConnectOptions, QueueOptions};
 use vtq_tests::{connect, wait_until};
 
 use crate::clock::{Micros, now};

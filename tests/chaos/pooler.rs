@@ -4,9 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio_postgres::SimpleQueryMessage;
-use vtq::{
-    Capsule, Context, Failure, Message, Outgoing, QueueOptions, SendOptions, Vtq, WakeUp, Worker, WorkerEvent,
-};
+use vtq::worker::{Capsule, WakeUp, WorkerEvent};
+use vtq::{Context, Failure, Message, Outgoing, QueueOptions, SendOptions, Vtq, Worker};
 use vtq_tests::{Pooler, connect, pgmq_itself, wait_until};
 
 use crate::harness::{NEVER, RECOVERY, Stage, options, short_lease};
@@ -187,7 +186,7 @@ async fn handler_transactions_work_through_a_pooler() {
 
     let events = Arc::new(Mutex::new(Vec::new()));
     let (seen, own) = (events.clone(), queue.clone());
-    let handler = vtq::handler_fn(move |message: Message, context: Context| {
+    let handler = vtq::worker::handler_fn(move |message: Message, context: Context| {
         let queue = own.clone();
         async move {
             if message.body.get() != "0" {
@@ -350,7 +349,7 @@ async fn worker_behind_a_pooler_follows_a_range_of_priorities() {
     let send = "SELECT vtq.send('q', '1', priority => n * 37 % 201 - 100) FROM generate_series(1, 402) AS n";
     stage.client().await.batch_execute(send).await.unwrap();
     let seen = Arc::new(Mutex::new(Vec::new()));
-    let handler = vtq::handler_fn({
+    let handler = vtq::worker::handler_fn({
         let seen = seen.clone();
         move |message: Message, _: Context| {
             seen.lock().unwrap().push(message.priority);

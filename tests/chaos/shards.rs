@@ -9,10 +9,9 @@ use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
-use vtq::{
-    Capsule, Condition, ConnectOptions, Exact, Message, Outgoing, QueueOptions, SendOptions, Vtq, Worker,
-    handler_fn,
-};
+use vtq::admin::Exact;
+use vtq::worker::{Capsule, Condition, handler_fn};
+use vtq::{ConnectOptions, Message, Outgoing, QueueOptions, SendOptions, Vtq, Worker};
 use vtq_dev::{Cluster, StopMode};
 use vtq_tests::{Frozen, own_cluster, wait_until};
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use vtq::{Capsule, Context, Failure, Vtq, Worker, handler_fn};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{Context, Failure, Vtq, Worker};
 use vtq_dev::StopMode;
 use vtq_tests::wait_until;
 

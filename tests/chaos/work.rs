@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use vtq::{Context, Failure, IntoOutcome, Job, Message, Outcome};
+use vtq::worker::{IntoOutcome, Outcome};
+use vtq::{Context, Failure, Job, Message};
 
 use crate::order::Shop;
 

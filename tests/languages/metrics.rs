@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use tower::ServiceExt;
-use vtq::{Capsule, Vtq, Worker, handler_fn};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{Vtq, Worker};
 use vtq_tests::TestDb;
 use vtq_web::Page;
 

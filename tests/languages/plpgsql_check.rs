@@ -9,8 +9,7 @@ use vtq_tests::TestDb;
 
 fn per_queue_files() -> Vec<PathBuf> {
     let sql = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sql");
-    let folders = ["per_queue", "compat/per_queue", "pgmq/per_queue"]
-        .map(|folder| fs::read_dir(sql.join(folder)).unwrap());
+    let folders = ["per_queue", "pgmq/per_queue"].map(|folder| fs::read_dir(sql.join(folder)).unwrap());
     folders.into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
 }
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use vtq::{
-    Exact, Failure, Lease, Outcome, Purge, QueueOptions, ReadOptions, Reason, RedriveFilter, Schedule,
-};
+use vtq::admin::{Exact, Purge, RedriveFilter};
+use vtq::schedule::Schedule;
+use vtq::worker::Outcome;
+use vtq::{Failure, Lease, QueueOptions, ReadOptions, Reason};
 
 use super::{Fixture, MARKER, body, options, outgoing};
 

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use tokio::sync::oneshot;
-use vtq::{
-    Backoff, Capsule, Context, Failure, Handler, Message, Outcome, QueueOptions, Worker, WorkerEvent,
-    handler_fn,
-};
+use vtq::worker::{Capsule, Handler, Outcome, WorkerEvent, handler_fn};
+use vtq::{Backoff, Context, Failure, Message, QueueOptions, Worker};
 use vtq_tests::wait_until;
 
 use super::{Fixture, MARKER, options, outgoing};
@@ -83,7 +81,7 @@ async fn decoding_error_is_stored_but_not_logged() {
     let fixture = Fixture::new(quick()).await;
     fixture.queue.send_with(&outgoing(), &options()).await.unwrap();
 
-    serve(&fixture, vtq::json(|_: Order, _| async {}), ALL_DEAD).await;
+    serve(&fixture, vtq::worker::json(|_: Order, _| async {}), ALL_DEAD).await;
 
     let told = fixture.client.query_one("SELECT error_message FROM vtq.q_attempts", &[]).await.unwrap();
     assert!(told.get::<_, String>(0).contains(MARKER), "the whole reason is with the attempt");

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use vtq::WorkerEvent;
+use vtq::worker::WorkerEvent;
 
 /// Everything that a worker told.
 #[derive(Debug, Clone, Default)]

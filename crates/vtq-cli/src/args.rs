@@ -152,7 +152,7 @@ pub(crate) struct MigrateArgs {
     /// Use this to review the SQL or to have an administrator run it. It needs no connection.
     #[arg(long)]
     pub(crate) sql: bool,
-    /// With --sql, print a script that upgrades from this release, such as 0.3.0
+    /// With --sql, print a script that upgrades from this release, such as 0.7.0
     ///
     /// The script has no COMMIT, so a migration tool can run it. It blocks all queues until its transaction ends. Use
     /// `none` for a database without vtq.

@@ -81,21 +81,3 @@ pub use shards::monitor::ShardCounters;
 pub use signals::shutdown_signal;
 #[doc(no_inline)]
 pub use worker::{Context, Worker};
-
-// Released programs import these names from the crate root. Do not add to this list.
-#[doc(hidden)]
-pub use admin::{
-    Act, Attempt, BatchReport, Became, Cause, Common, DeadLetter, DeadLetterCounts, DeadLetterDetail, Deaths,
-    Diagnosis, DifferenceKind, Exact, ExportedLetter, FailedWith, Failures, Figures, Finding, FoundMessage,
-    HealthState, Histogram, ImportReport, ImportedLetters, ImportedQueue, KeptMessage, KeyInUse,
-    MessageFilter, MessageOutcome, Metrics, MigrateReport, MovedReport, Payload, Percentiles, Purge, Purpose,
-    QueueHealth, RedriveFilter, RedriveOptions, Redriven, SchemaState, Setting, Severity, ShardDifference,
-    SimulatedFailure, Simulation, Swept, Throughput, TimeToDeadLetter, Totals, Undo, WorkerInfo, WorkerState,
-};
-#[doc(hidden)]
-pub use schedule::{Cron, Missed, Schedule, ScheduleInfo, ScheduleState};
-#[doc(hidden)]
-pub use worker::{
-    CancelCause, Capsule, Condition, Ending, Handler, IntoOutcome, Outcome, Stopped, Transaction, WakeUp,
-    WorkerBuilder, WorkerEvent, WorkerHealth, batch_fn, handler_fn, json,
-};

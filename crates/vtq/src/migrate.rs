@@ -8,6 +8,7 @@ pub(crate) mod functions;
 mod history;
 pub(crate) mod import;
 mod limits;
+mod old_workers;
 mod options;
 mod owner;
 mod pgmq;
@@ -22,7 +23,7 @@ mod waits;
 use self::file::checksum;
 pub use self::history::SchemaState;
 use self::history::{FUNCTIONS_VERSION, PGMQ_VERSION, record_sql};
-pub(crate) use self::history::{VERSION, is_schema_newer, lock_sql, schema_state};
+pub(crate) use self::history::{VERSION, is_schema_newer, schema_state};
 pub use self::options::MigrateOptions;
 pub use self::report::MigrateReport;
 use self::revision::REVISION;
@@ -48,7 +49,8 @@ impl Vtq {
     /// # Errors
     /// [`ErrorKind::NewerSchema`] if the schema no longer supports this library, or a released migration differs from
     /// this library's. [`ErrorKind::PermissionDenied`] names the missing GRANT. [`ErrorKind::Timeout`] names a session
-    /// that has blocked the upgrade for ten minutes. After an error, the installed functions still work.
+    /// that has blocked the upgrade for ten minutes. [`ErrorKind::Refused`] names the running workers that are older than
+    /// the previous release. After an error, the installed functions still work.
     pub async fn migrate(&self) -> Result<MigrateReport> {
         self.migrate_with(&MigrateOptions::new()).await
     }
@@ -135,7 +137,7 @@ impl Vtq {
         text
     }
 
-    /// Returns a script that upgrades the schema of an earlier release, such as `0.3.0`, or installs it for `none`.
+    /// Returns a script that upgrades the schema of an earlier release, such as `0.7.0`, or installs it for `none`.
     ///
     /// The script is one statement without a COMMIT, so another migration tool can run it. Unlike
     /// [`migrate`](Self::migrate), it blocks all queues until its transaction ends.

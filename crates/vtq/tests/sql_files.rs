@@ -188,10 +188,53 @@ fn the_core_calls_higher_layers_only_through_the_documented_hooks() {
         .collect();
 
     assert_eq!(called, documented);
-    // The hooks into `compat/` end with the support for their releases.
+    // The hooks into `compat/` only read what earlier releases have stored.
     let compat = above.iter().filter(|file| file.name.starts_with("compat/")).flat_map(|file| file.objects());
     let temporary: BTreeSet<&str> = compat.map(|object| object.name).collect();
     assert!(called.difference(&temporary).count() <= 6 && !core_code.contains("pgmq."), "{called:?}");
+}
+
+/// The callers are the public functions, the tables, and the programs of the previous release and this one.
+#[test]
+fn every_private_function_is_reachable() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let calls = fs::read_to_string(root.join("../../tests/it/library/released/client_calls.sql")).unwrap();
+    let files = files();
+    let current = || files.iter().filter(|file| !file.is_migration());
+    let is_private = |object: &Object<'_>| {
+        object.code.contains(" FUNCTION ") && (object.name.contains("._") || object.name.contains("QUEUE."))
+    };
+    let (mut unreached, public): (Vec<_>, Vec<_>) = current()
+        .flat_map(File::objects)
+        .partition(|object| is_private(object) && !object.name.starts_with("pg_temp."));
+    let mut callers: Vec<String> = public.into_iter().map(|object| object.code).collect();
+    callers.push(calls.replace("\"_q.", "\"_QUEUE."));
+    assert!(unreached.len() > 500, "{}", unreached.len());
+
+    while let Some(code) = callers.pop() {
+        callers.extend(
+            unreached.extract_if(.., |object| mentions(&code, object.name)).map(|object| object.code),
+        );
+    }
+
+    assert_eq!(unreached.iter().map(|object| object.name).collect::<Vec<_>>(), [""; 0]);
+}
+
+/// Whether code names a function. Shared functions name a per-queue one by its operation, in a last argument.
+fn mentions(code: &str, function: &str) -> bool {
+    let is_whole = |(at, _): (usize, &str)| {
+        !code[at + function.len()..].starts_with(|next: char| next.is_alphanumeric() || next == '_')
+    };
+    if code.match_indices(function).any(is_whole) {
+        return true;
+    }
+    let Some((schema, operation)) = function.split_once("QUEUE.") else { return false };
+    let takers: &[&str] = match schema {
+        "pgmq.\"" => &["pgmq._per_queue_function(", "pgmq._remove("],
+        _ => &["vtq._per_queue_function("],
+    };
+    let argument = format!(", '{}')", operation.trim_end_matches('"'));
+    takers.iter().any(|taker| code.contains(taker)) && code.contains(&argument)
 }
 
 /// Each rule has one owner. A text may appear only in the files that are listed with it.

@@ -121,8 +121,6 @@ BEGIN
             queue = ANY (w.queues)
             -- Declaring the queue does not count, because an application that only sends to it does that too.
             OR w.declared ? object
-            -- A worker of an earlier release may declare any queue.
-            OR w.version ~ '^0[.][1-5][.]'
         )
     ) IS TRUE;
 END;

@@ -1,6 +1,6 @@
 //! The ticks of the nights in which clocks are changed.
 
-use vtq::Cron;
+use vtq::schedule::Cron;
 
 use super::psql::Session;
 

@@ -1,6 +1,5 @@
 //! Checks the relative links in the Markdown files, and the table of contents of the book.
 
-use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -41,35 +40,6 @@ fn the_book_lists_every_page() {
             let link = format!("({folder}/{})", page.file_name().unwrap().to_str().unwrap());
             assert!(summary.contains(&link), "docs/SUMMARY.md does not list {link}");
         }
-    }
-}
-
-/// Each line of `published_headings.txt` has a page, and the anchors that it has had in a release.
-#[test]
-fn published_headings_exist_or_are_redirected() {
-    let manual = repository().join("docs/manual");
-    let redirects: HashMap<_, _> = page!("book.toml")
-        .text
-        .lines()
-        .filter_map(|line| line.strip_prefix("\"/manual/")?.strip_suffix('"')?.split_once("\" = \""))
-        .collect();
-    let exists = |link: &str| {
-        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-        let page = manual.join(file).with_extension("md");
-        page.exists() && (anchor.is_empty() || has_heading(&page, anchor))
-    };
-
-    for line in include_str!("published_headings.txt").lines() {
-        let (page, anchors) = line.split_once(' ').unwrap();
-        for link in anchors.split(' ').map(|anchor| format!("{page}.html#{anchor}")) {
-            assert!(
-                exists(&link) || redirects.contains_key(&*link),
-                "add a redirect for {link} to book.toml"
-            );
-        }
-    }
-    for (from, to) in redirects {
-        assert!(!exists(from) && exists(to), "the redirect from {from} to {to} is out of date");
     }
 }
 

@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use tokio_postgres::Client;
-use vtq::{Severity, Vtq};
+use vtq::Vtq;
+use vtq::admin::Severity;
 use vtq_dev::Cluster;
 use vtq_tests::{connect, own_cluster};
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use vtq::admin::{Exact, Purge, RedriveFilter};
 use vtq::{
-    Created, ErrorKind, Exact, Failure, Fate, Lease, OnAck, Outgoing, Purge, Queue, QueueOptions,
-    ReadOptions, Reason, RedriveFilter, SendOptions, Settled,
+    Created, ErrorKind, Failure, Fate, Lease, OnAck, Outgoing, Queue, QueueOptions, ReadOptions, Reason,
+    SendOptions, Settled,
 };
 
 use super::queue;
@@ -160,5 +161,5 @@ async fn pause_and_maintenance_return_their_results() {
     assert!(queue.resume().await.unwrap());
     assert!(!queue.resume().await.unwrap());
     assert_eq!(queue.maintain().await.unwrap()["ran"], true);
-    assert_eq!(queue.sweep(10).await.unwrap(), vtq::Swept::default());
+    assert_eq!(queue.sweep(10).await.unwrap(), vtq::admin::Swept::default());
 }

@@ -42,7 +42,7 @@ async fn a_copy_with_one_bad_message_sends_nothing_and_names_it() {
 
     assert_eq!(error.index(), Some(1));
     assert!(error.to_string().contains("header \"vtq_redrives\""), "{error}");
-    assert_eq!(queue.metrics(vtq::Exact::Yes).await.unwrap().sent_total, Some(0));
+    assert_eq!(queue.metrics(vtq::admin::Exact::Yes).await.unwrap().sent_total, Some(0));
     assert!(queue.peek(10).await.unwrap().is_empty());
 }
 

@@ -5,8 +5,8 @@ use std::thread;
 
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
-use vtq::admin::Purpose;
-use vtq::{QueueOptions, SchemaState, Vtq};
+use vtq::admin::{Purpose, SchemaState};
+use vtq::{QueueOptions, Vtq};
 use vtq_tests::wait_until;
 
 use super::dumps::{FORMAT_3, RELEASE_0_2_0, restore};
@@ -148,7 +148,7 @@ async fn server_ends_the_transaction_of_a_frozen_migration() {
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_that_stops_between_two_queues_works_and_is_continued() {
     let s = restored(FORMAT_3).await;
-    let keeper = gate(&s, "_orders.read").await;
+    let keeper = gate(&s, "_orders.ack").await;
     let vtq = Vtq::connect(s.url()).await.unwrap();
     let first = tokio::spawn(async move { vtq.migrate().await });
     s.run(&format!("SELECT pg_terminate_backend({})", at_gate(&s).await)).await;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use vtq::{Diagnosis, Severity, Vtq};
+use vtq::Vtq;
+use vtq::admin::{Diagnosis, Severity};
 use vtq_tests::{TestDb, connect, own_cluster, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(30);

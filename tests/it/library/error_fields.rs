@@ -1,6 +1,7 @@
 //! The details of an error that programs read without parsing its text.
 
-use vtq::{Error, ErrorKind, Outgoing, QueueOptions, ReadOptions, Reason, RedriveFilter, Vtq};
+use vtq::admin::RedriveFilter;
+use vtq::{Error, ErrorKind, Outgoing, QueueOptions, ReadOptions, Reason, Vtq};
 
 use super::queue;
 

@@ -1,6 +1,7 @@
 //! Installing and bringing up to date.
 
-use vtq::{ConnectOptions, ErrorKind, SchemaState, Vtq};
+use vtq::admin::SchemaState;
+use vtq::{ConnectOptions, ErrorKind, Vtq};
 use vtq_tests::TestDb;
 
 /// Everything in the schema that a person could tell apart.
@@ -31,7 +32,7 @@ async fn migration_rebuilds_per_queue_functions() {
     let client = db.client().await;
     client
         .batch_execute(
-            "DROP FUNCTION vtq.\"_q.read\"; UPDATE vtq._migration SET checksum = 'of before' WHERE version = 0",
+            "DROP FUNCTION vtq.\"_q.claim\"; UPDATE vtq._migration SET checksum = 'of before' WHERE version = 0",
         )
         .await
         .unwrap();

@@ -19,6 +19,8 @@ mod environment;
 mod error_fields;
 mod migrate;
 #[cfg(feature = "all-tests")]
+mod old_workers;
+#[cfg(feature = "all-tests")]
 mod online;
 #[cfg(feature = "all-tests")]
 mod payload;

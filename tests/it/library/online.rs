@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-use vtq::admin::{MigrateOptions, MigrateReport};
-use vtq::{ErrorKind, SchemaState, Vtq};
+use vtq::admin::{MigrateOptions, MigrateReport, SchemaState};
+use vtq::{ErrorKind, Vtq};
 use vtq_tests::wait_until;
 
 use super::dumps::{Dump, FORMAT_2, FORMAT_3, restore};
@@ -132,7 +132,7 @@ async fn large_index_is_built_without_blocking_sends_and_again_after_an_interrup
 #[tokio::test(flavor = "multi_thread")]
 async fn queue_that_is_created_during_the_upgrade_is_upgraded_too() {
     let s = restored(FORMAT_3).await;
-    let create = r#"SELECT vtq.create_queue('late'); ALTER TABLE vtq.late_dlq DROP COLUMN batch_id; DROP FUNCTION vtq."_late.read""#;
+    let create = r#"SELECT vtq.create_queue('late'); ALTER TABLE vtq.late_dlq DROP COLUMN batch_id; DROP FUNCTION vtq."_late.ack""#;
     let (creator, pid) = holding(&s, create).await;
     let upgrade = Upgrade::start(&s, LIMIT).await;
     upgrade.is_blocked("install the migrations and functions", pid).await;

@@ -1,7 +1,8 @@
 //! What users have stored under a release opens whole under this one.
 
 use tokio_postgres::Client;
-use vtq::{MigrateReport, Vtq};
+use vtq::Vtq;
+use vtq::admin::MigrateReport;
 use vtq_tests::TestDb;
 
 use super::dumps::{

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use tokio_postgres::Client;
-use vtq::{Severity, Vtq};
+use vtq::Vtq;
+use vtq::admin::Severity;
 use vtq_dev::Cluster;
 use vtq_tests::{connect, own_cluster, wait_until};
 
@@ -95,7 +96,7 @@ async fn subscription_continues_after_both_sides_are_upgraded() {
         run(&pair.old, "SELECT vtq.send('orders', '4711'); SELECT vtq._worker_heartbeat('w', 'h', 1, '0.2.0', '{orders}', '0', 0)").await;
         pair.catch_up().await;
         assert_eq!(number(&pair.new, "SELECT count(*) FROM vtq.orders WHERE message = '4711'").await, 1);
-        assert_eq!(pair.vtq("new").await.schema_state().await.unwrap(), vtq::SchemaState::Current);
+        assert_eq!(pair.vtq("new").await.schema_state().await.unwrap(), vtq::admin::SchemaState::Current);
     }
 }
 

@@ -1,7 +1,8 @@
 //! Schemas that are half there: copies without data, truncated tables, dropped objects, records that are lost.
 
 use tokio_postgres::Client;
-use vtq::{ErrorKind, MigrateReport, QueueOptions, ReadOptions, SchemaState, Vtq};
+use vtq::admin::{MigrateReport, SchemaState};
+use vtq::{ErrorKind, QueueOptions, ReadOptions, Vtq};
 use vtq_tests::TestDb;
 
 /// Does this to a database with queue `q` and one message in it, migrates it, and has the queue work.

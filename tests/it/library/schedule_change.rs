@@ -1,6 +1,8 @@
 //! Changing a schedule's expression or time zone first sends the runs that were due.
 
-use vtq::{Capsule, ConnectOptions, Missed, Outgoing, QueueOptions, Schedule, Vtq, Worker, handler_fn};
+use vtq::schedule::{Missed, Schedule};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{ConnectOptions, Outgoing, QueueOptions, Vtq, Worker};
 
 use crate::worker::{Fixture, until};
 

@@ -7,8 +7,8 @@ use vtq::admin::{MigrateOptions, SchemaState};
 use vtq::{ConnectOptions, Vtq};
 
 use super::dumps::{
-    Dump, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_10, FORMAT_12, RELEASE_0_2_0,
-    restore,
+    Dump, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_10, FORMAT_12, FORMAT_13,
+    RELEASE_0_2_0, restore,
 };
 use super::released::{CATALOGUE, TABLES};
 use crate::sql::role::Role;
@@ -108,7 +108,7 @@ async fn compare_with_migrate(dump: Dump, release: &str) {
 
 #[tokio::test]
 async fn script_upgrades_the_last_release_as_migrate_does() {
-    compare_with_migrate(FORMAT_12, "0.6.0").await;
+    compare_with_migrate(FORMAT_13, "0.7.0").await;
 }
 
 #[tokio::test]
@@ -122,6 +122,7 @@ async fn script_upgrades_its_release_and_later_ones_as_migrate_does() {
         (FORMAT_7, "0.4.0"),
         (FORMAT_8, "0.4.0"),
         (FORMAT_10, "0.5.0"),
+        (FORMAT_12, "0.6.0"),
         (FORMAT_6, "none"),
     ] {
         compare_with_migrate(dump, release).await;

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use vtq::{ConnectOptions, ErrorKind, QueueOptions, SchemaState, Severity, Vtq, handler_fn};
+use vtq::admin::{SchemaState, Severity};
+use vtq::worker::handler_fn;
+use vtq::{ConnectOptions, ErrorKind, QueueOptions, Vtq};
 use vtq_tests::TestDb;
 
 use crate::sql::role::Role;
@@ -14,7 +16,7 @@ use crate::worker::{Fixture, until};
 /// What a later release leaves: a changed function, a new private one, and a rebuilt per-queue function.
 const NEWER_FUNCTIONS: &str = "
     ALTER FUNCTION vtq._iso SET work_mem = '5MB';
-    ALTER FUNCTION vtq.\"_q.read\" SET work_mem = '5MB';
+    ALTER FUNCTION vtq.\"_q.claim\" SET work_mem = '5MB';
     CREATE FUNCTION vtq._future() RETURNS integer LANGUAGE sql AS 'SELECT 1';
     COMMENT ON FUNCTION vtq._future IS 'Private: it may change or go at any release.';
     CREATE OR REPLACE FUNCTION vtq._revision() RETURNS integer LANGUAGE sql AS 'SELECT 9999';
@@ -137,7 +139,8 @@ async fn migration_that_drops_support_rejects_the_program() {
     let s = Session::with_queue("{}").await;
     s.run(&format!("{NEWER_FUNCTIONS} {NEWER_MIGRATION} {DROP_SUPPORT}")).await;
     let vtq = connect(&s).await;
-    let worker = vtq::Worker::builder(&vtq).capsule(vtq::Capsule::new(["q"], handler_fn(|_, _| async {})));
+    let worker =
+        vtq::Worker::builder(&vtq).capsule(vtq::worker::Capsule::new(["q"], handler_fn(|_, _| async {})));
 
     let started = worker.build().unwrap().run(std::future::pending()).await.unwrap_err();
 
@@ -245,7 +248,7 @@ async fn function_is_kept_until_a_queue_of_another_role_stops_calling_it() {
     s.run(&Vtq::schema_sql()).await;
     s.run(&format!(
         "{} {OUTDATED} SELECT vtq.create_queue('theirs'); RESET ROLE;
-        ALTER FUNCTION vtq.\"_theirs.read\" OWNER TO CURRENT_USER;
+        ALTER FUNCTION vtq.\"_theirs.ack\" OWNER TO CURRENT_USER;
         CREATE FUNCTION vtq.\"_theirs.old_verb\"() RETURNS integer LANGUAGE sql AS 'SELECT vtq._helper()';
         COMMENT ON FUNCTION vtq.\"_theirs.old_verb\" IS 'Private: retired by vtq 0.0.1.'",
         retired("vtq._helper()", "1")
@@ -301,13 +304,14 @@ async fn migration_is_retried_after_a_deadlock() {
     assert!(connect(&s).await.migrate().await.unwrap().installed_functions);
 }
 
-/// One call per line, for each private function that a supported program calls.
+/// One call per line, for each private function that the previous release or this one calls.
 const CLIENT_CALLS: &str = include_str!("released/client_calls.sql");
 
 #[tokio::test]
 async fn private_functions_that_supported_programs_call_keep_their_signatures() {
     let db = TestDb::new().await;
     let client = db.client().await;
+    client.batch_execute("SELECT vtq.create_queue('q')").await.unwrap();
 
     for call in CLIENT_CALLS.lines().filter(|line| !line.starts_with("--")) {
         client.prepare(call).await.unwrap_or_else(|error| panic!("{call}\n{error:?}"));
@@ -319,13 +323,13 @@ fn every_private_function_that_this_program_calls_is_listed() {
     let mut called = 0;
     for (path, text) in super::platforms::sources(&["vtq", "vtq-cli", "vtq-web"]) {
         for rest in text.split("vtq._").skip(1) {
-            let name: String = rest.chars().take_while(|c| c.is_ascii_lowercase() || *c == '_').collect();
+            let name: String = rest.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '_').collect();
             let is_insert = text.contains(&format!("INTO vtq._{name}"));
             if rest[name.len()..].starts_with('(') && !is_insert && !path.ends_with("tests.rs") {
                 called += 1;
                 assert!(
                     CLIENT_CALLS.contains(&format!(" vtq._{name}(")),
-                    "{} calls vtq._{name}: run tests/it/library/released/generate",
+                    "{} calls vtq._{name}: run tests/it/library/released/list-calls",
                     path.display()
                 );
             }
@@ -350,7 +354,7 @@ async fn packages_name_no_private_table_and_only_listed_private_functions() {
             for line in text.lines().filter(|line| !line.trim_start().starts_with("from ")) {
                 for rest in line.split("vtq._").skip(1) {
                     let name: String =
-                        rest.chars().take_while(|c| c.is_ascii_lowercase() || *c == '_').collect();
+                        rest.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '_').collect();
                     let is_listed = !rest[name.len()..].starts_with('(')
                         || CLIENT_CALLS.contains(&format!(" vtq._{name}("));
                     assert!(is_listed && !tables.contains(&format!("_{name}")), "{}: {line}", path.display());

@@ -46,7 +46,7 @@ async fn without_the_token_nothing_can_be_changed() {
 
         assert_eq!(response.status(), StatusCode::FORBIDDEN, "{path}");
     }
-    let metrics = site.queue.metrics(vtq::Exact::Yes).await.unwrap();
+    let metrics = site.queue.metrics(vtq::admin::Exact::Yes).await.unwrap();
     assert_eq!((metrics.is_paused, metrics.dead), (false, Some(1)));
 }
 
@@ -119,5 +119,5 @@ async fn cross_origin_requests_can_neither_read_nor_write() {
 
         assert_eq!(response.status(), StatusCode::FORBIDDEN, "{origin}");
     }
-    assert!(!site.queue.metrics(vtq::Exact::Yes).await.unwrap().is_paused);
+    assert!(!site.queue.metrics(vtq::admin::Exact::Yes).await.unwrap().is_paused);
 }

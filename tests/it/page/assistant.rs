@@ -3,7 +3,8 @@
 use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};
-use vtq::{Outgoing, Schedule, SendOptions};
+use vtq::schedule::Schedule;
+use vtq::{Outgoing, SendOptions};
 
 use super::{Site, TOKEN, text};
 

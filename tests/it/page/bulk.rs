@@ -24,7 +24,7 @@ async fn message_can_be_run_now_and_a_cancel_can_be_undone() {
     let cancelled = site.order(&format!("{path}/cancel"), "").await;
 
     assert_eq!(cancelled.headers()[header::LOCATION], "/q/shop");
-    assert_eq!(site.queue.metrics(vtq::Exact::Yes).await.unwrap().ready, Some(0));
+    assert_eq!(site.queue.metrics(vtq::admin::Exact::Yes).await.unwrap().ready, Some(0));
     assert!(site.see("/q/shop").await.contains(">Undo</button>"));
 }
 

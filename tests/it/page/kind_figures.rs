@@ -2,7 +2,8 @@
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use vtq::{Capsule, Failure, Message, QueueOptions, SendOptions, Worker, handler_fn};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{Failure, Message, QueueOptions, SendOptions, Worker};
 
 use super::{Site, get};
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use vtq::{Capsule, SendOptions, Worker, handler_fn};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{SendOptions, Worker};
 use vtq_tests::{TestDb, wait_until};
 
 use super::{Site, get, text};

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::StatusCode;
-use vtq::RedriveFilter;
-use vtq::admin::{RedrivePace, RedrivePlan, RedriveState};
+use vtq::admin::{RedriveFilter, RedrivePace, RedrivePlan, RedriveState};
 use vtq_tests::wait_until;
 use vtq_web::Page;
 

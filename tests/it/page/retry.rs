@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use tokio::task::JoinHandle;
-use vtq::{Exact, Failure, Outcome, Worker, handler_fn};
+use vtq::admin::Exact;
+use vtq::worker::{Outcome, handler_fn};
+use vtq::{Failure, Worker};
 
 use super::Site;
 
@@ -18,12 +20,12 @@ impl Site {
             }
         });
         let worker =
-            Worker::builder(&self.vtq).capsule(vtq::Capsule::new(["shop"], handler)).build().unwrap();
+            Worker::builder(&self.vtq).capsule(vtq::worker::Capsule::new(["shop"], handler)).build().unwrap();
         tokio::spawn(async move { worker.run(std::future::pending()).await.map(drop).unwrap() })
     }
 
     async fn cause(&self) -> String {
-        self.queue.dlq_causes(&vtq::RedriveFilter::new(), 1).await.unwrap()[0].cause.clone()
+        self.queue.dlq_causes(&vtq::admin::RedriveFilter::new(), 1).await.unwrap()[0].cause.clone()
     }
 
     async fn dead(&self) -> u64 {

@@ -1,7 +1,7 @@
 //! Pausing, resuming and running schedules.
 
 use axum::http::StatusCode;
-use vtq::ScheduleState;
+use vtq::schedule::ScheduleState;
 
 use super::{Site, location};
 

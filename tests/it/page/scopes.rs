@@ -154,7 +154,7 @@ async fn token_cannot_reach_another_queue_through_the_form_of_its_own() {
     let (status, page) = site.request(&token, "GET /q/mail/messages?queue=shop").await;
     assert!(status == StatusCode::OK && !page.contains("shop"), "{page}");
     assert!(site.actions_of("mailer").await.is_empty());
-    assert_eq!(site.queue.count(&vtq::MessageFilter::new()).await.unwrap(), 1);
+    assert_eq!(site.queue.count(&vtq::admin::MessageFilter::new()).await.unwrap(), 1);
 }
 
 #[tokio::test]
@@ -170,10 +170,10 @@ async fn undoing_a_move_needs_access_to_both_queues() {
     {
         assert_eq!(site.request(&limited, &route).await.0, StatusCode::FORBIDDEN, "{route}");
     }
-    assert_eq!(site.queue.count(&vtq::MessageFilter::new()).await.unwrap(), 0);
+    assert_eq!(site.queue.count(&vtq::admin::MessageFilter::new()).await.unwrap(), 0);
 
     assert_eq!(site.request(&admin, &format!("POST /q/shop/undo?act={act}")).await.0, StatusCode::SEE_OTHER);
-    assert_eq!(site.queue.count(&vtq::MessageFilter::new()).await.unwrap(), 1);
+    assert_eq!(site.queue.count(&vtq::admin::MessageFilter::new()).await.unwrap(), 1);
     assert_eq!(site.actions_of("admin").await, ["undo", "undo"]);
 }
 

@@ -110,7 +110,7 @@ async fn each_filter_selects_its_message_and_its_dead_letter() {
     site.run("UPDATE vtq.shop_dlq SET dead_lettered_at = now() - interval '1 day'").await;
 
     check("dead", common).await;
-    let cause = site.queue.dlq_causes(&vtq::RedriveFilter::new(), 1).await.unwrap().remove(0).cause;
+    let cause = site.queue.dlq_causes(&vtq::admin::RedriveFilter::new(), 1).await.unwrap().remove(0).cause;
     let of_dead_letters: &[(&str, &str, &[&str])] = &[
         ("class", "Unavailable", &["shop/1"]),
         ("code", "503", &["shop/1"]),
@@ -184,7 +184,7 @@ async fn all_matches_are_changed_after_a_confirmation_except_those_that_arrive_l
     let confirmation = site.submit(&list, "rows", "scope=all&do=remove").await;
 
     assert!(confirmation.contains("<h1>Cancel 1,053 messages?</h1>"), "{confirmation}");
-    assert_eq!(site.queue.count(&vtq::MessageFilter::new()).await.unwrap(), 1_050);
+    assert_eq!(site.queue.count(&vtq::admin::MessageFilter::new()).await.unwrap(), 1_050);
 
     site.run(&send("shop", 1)).await;
     let page = site.submit(&confirmation, "confirm", "").await;
@@ -205,7 +205,7 @@ async fn retry_makes_delayed_messages_due_and_offers_no_undo() {
         page.contains("1 message set to run now.</b> 1 skipped") && !page.contains("id=\"undo\""),
         "{page}"
     );
-    assert_eq!(site.queue.metrics(vtq::Exact::Yes).await.unwrap().ready, Some(2));
+    assert_eq!(site.queue.metrics(vtq::admin::Exact::Yes).await.unwrap().ready, Some(2));
 }
 
 #[tokio::test]

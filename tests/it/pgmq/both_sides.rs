@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use serde_json::json;
-use vtq::{Capsule, Failure, Message, Vtq, Worker, handler_fn};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{Failure, Message, Vtq, Worker};
 
 use super::{read, send, with_queue};
 

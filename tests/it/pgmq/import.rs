@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
-use vtq::{ErrorKind, ImportReport, Vtq};
+use vtq::admin::ImportReport;
+use vtq::{ErrorKind, Vtq};
 use vtq_tests::pgmq_itself;
 
 use crate::sql::role::Role;

@@ -1,6 +1,7 @@
 //! Installing the layer, keeping it up to date, and leaving the real PGMQ alone.
 
-use vtq::{ErrorKind, SchemaState, Vtq};
+use vtq::admin::SchemaState;
+use vtq::{ErrorKind, Vtq};
 use vtq_tests::TestDb;
 
 use super::with_queue;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use vtq::{QueueOptions, Vtq, handler_fn};
+use vtq::worker::handler_fn;
+use vtq::{QueueOptions, Vtq};
 
 use super::with_queue;
 use crate::sql::role::Role;

@@ -1,6 +1,7 @@
 //! The health of a queue that has several shards.
 
-use vtq::{ErrorKind, HealthState};
+use vtq::ErrorKind;
+use vtq::admin::HealthState;
 
 use super::Shards;
 

@@ -3,10 +3,8 @@
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use tower::ServiceExt;
-use vtq::{
-    Became, ConnectOptions, ErrorKind, MessageFilter, MessageId, ReadOptions, RedriveFilter, Severity, Undo,
-    Vtq,
-};
+use vtq::admin::{Became, MessageFilter, RedriveFilter, Severity, Undo};
+use vtq::{ConnectOptions, ErrorKind, MessageId, ReadOptions, Vtq};
 use vtq_web::Page;
 
 use super::Shards;

@@ -3,7 +3,8 @@
 use std::cell::Cell;
 
 use futures_util::future::join_all;
-use vtq::{Exact, SendOptions};
+use vtq::SendOptions;
+use vtq::admin::Exact;
 use vtq_tests::wait_until;
 
 use super::{LIMIT, Shards, handle, message};

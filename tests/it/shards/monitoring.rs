@@ -4,7 +4,8 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use tower::ServiceExt;
-use vtq::{Capsule, Worker, handler_fn};
+use vtq::Worker;
+use vtq::worker::{Capsule, handler_fn};
 use vtq_tests::wait_until;
 use vtq_web::Page;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use vtq::admin::{RedrivePace, RedrivePlan, RedriveState, RedriveStatus};
-use vtq::{ErrorKind, RedriveFilter};
+use vtq::ErrorKind;
+use vtq::admin::{RedriveFilter, RedrivePace, RedrivePlan, RedriveState, RedriveStatus};
 
 use super::Shards;
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use vtq::{ErrorKind, Exact, OnConflict, SendOptions, SendOutcome};
+use vtq::admin::Exact;
+use vtq::{ErrorKind, OnConflict, SendOptions, SendOutcome};
 use vtq_tests::wait_until;
 
 use super::{LIMIT, Shards, handle, message};

@@ -4,7 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{Capsule, ErrorKind, Exact, Message, Worker, WorkerBuilder, WorkerEvent, handler_fn};
+use vtq::admin::Exact;
+use vtq::worker::{Capsule, WorkerBuilder, WorkerEvent, handler_fn};
+use vtq::{ErrorKind, Message, Worker};
 use vtq_tests::wait_until;
 
 use super::{LIMIT, Shards};
@@ -53,7 +55,7 @@ fn worker(shards: &Shards, concurrency: usize) -> (WorkerBuilder, Arc<Runs>) {
     (builder.capsule(Capsule::new(["q"], handler).concurrency(concurrency)), runs)
 }
 
-async fn run_during(worker: WorkerBuilder, steps: impl Future<Output = ()>) -> vtq::Stopped {
+async fn run_during(worker: WorkerBuilder, steps: impl Future<Output = ()>) -> vtq::worker::Stopped {
     let (stop, stopped) = tokio::sync::oneshot::channel();
     let running = tokio::spawn(worker.build().unwrap().run(async { stopped.await.unwrap_or_default() }));
     steps.await;

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{Handler, Message, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{Handler, WorkerEvent, handler_fn};
+use vtq::{Message, QueueOptions};
 
 use super::{Fixture, LONG_LEASE, Running, gated, until};
 

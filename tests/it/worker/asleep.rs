@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{Failure, Message, QueueOptions, ReadOptions, WakeUp, WorkerEvent, handler_fn};
+use vtq::worker::{WakeUp, WorkerEvent, handler_fn};
+use vtq::{Failure, Message, QueueOptions, ReadOptions};
 
 use super::{Fixture, Running, until};
 
@@ -148,7 +149,7 @@ async fn broken_queue_blocks_no_other_queue() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.vtq.queue("r").unwrap().create(&QueueOptions::new()).await.unwrap();
     fixture.client.batch_execute("ALTER TABLE vtq.r RENAME TO r_away").await.unwrap();
-    let other = vtq::Capsule::new(["r"], handler_fn(|_, _| async {}));
+    let other = vtq::worker::Capsule::new(["r"], handler_fn(|_, _| async {}));
     let worker =
         fixture.start(handler_fn(|_, _| async {}), |builder| builder.capsule(other).slowest_poll(NEVER));
     sleeps(&worker).await;

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use vtq::{Backoff, Failure, Outcome, QueueOptions, batch_fn};
+use vtq::worker::{Outcome, batch_fn};
+use vtq::{Backoff, Failure, QueueOptions};
 
 use super::{Fixture, until};
 

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use vtq::{Backoff, Handler, Message, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{Handler, WorkerEvent, handler_fn};
+use vtq::{Backoff, Message, QueueOptions};
 
 use super::{Events, Fixture, Running, until};
 

@@ -1,6 +1,8 @@
 //! What `Vtq::doctor` says of a worker that lives, and of one that was killed.
 
-use vtq::{ConnectOptions, Diagnosis, QueueOptions, WorkerEvent};
+use vtq::admin::Diagnosis;
+use vtq::worker::WorkerEvent;
+use vtq::{ConnectOptions, QueueOptions};
 
 use super::{Fixture, until};
 
@@ -16,7 +18,7 @@ async fn killed_worker_is_reported_as_lost_and_its_queue_has_no_worker() {
     let mut fixture = Fixture::new(QueueOptions::new()).await;
     let named = ConnectOptions::from_url(fixture.db.url()).unwrap().application_name("killed");
     let unnamed = std::mem::replace(&mut fixture.vtq, named.lazy().unwrap());
-    let worker = fixture.start(vtq::handler_fn(async |_, _| ()), |builder| builder);
+    let worker = fixture.start(vtq::worker::handler_fn(async |_, _| ()), |builder| builder);
     fixture.vtq = unnamed;
     fixture.queue.send(&1).await.unwrap();
     until("the worker to have nothing to do", async || {

@@ -7,10 +7,8 @@ mod example;
 use serde_json::{Map, json};
 use vtq::admin::RedriveFilter;
 use vtq::batch::{Batch, BatchFilter, BatchState, FollowUp};
-use vtq::{
-    Capsule, Context, ErrorKind, Failure, Message, Outgoing, QueueOptions, ReadOptions, SendOptions, Worker,
-    handler_fn,
-};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{Context, ErrorKind, Failure, Message, Outgoing, QueueOptions, ReadOptions, SendOptions, Worker};
 
 use super::{Fixture, until};
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
-use vtq::{Context, Failure, Handler, Job, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{Handler, WorkerEvent, handler_fn};
+use vtq::{Context, Failure, Job, QueueOptions};
 
 use super::{Fixture, Running, gated, until};
 

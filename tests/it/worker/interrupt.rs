@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc};
-use vtq::worker::{CancelCause, Location};
-use vtq::{Capsule, Context, Message, QueueOptions, handler_fn};
+use vtq::worker::{CancelCause, Capsule, Location, handler_fn};
+use vtq::{Context, Message, QueueOptions};
 
 use super::{Fixture, LONG_LEASE, gated, until};
 

@@ -6,10 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use vtq::testing::{self, Delivery};
-use vtq::{
-    CancelCause, Capsule, Context, Created, ErrorKind, Failure, Handler, Job, Outcome, QueueOptions,
-    SendOptions, Vtq, Worker,
-};
+use vtq::worker::{CancelCause, Capsule, Handler, Outcome};
+use vtq::{Context, Created, ErrorKind, Failure, Job, QueueOptions, SendOptions, Vtq, Worker};
 use vtq_tests::TestDb;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -85,7 +83,7 @@ async fn shop() -> (TestDb, Vtq) {
     (db, vtq)
 }
 
-async fn process_all(worker: vtq::WorkerBuilder) -> vtq::Stopped {
+async fn process_all(worker: vtq::worker::WorkerBuilder) -> vtq::worker::Stopped {
     worker.once().build().unwrap().run(std::future::pending()).await.unwrap()
 }
 
@@ -199,7 +197,7 @@ async fn enqueue_to_a_missing_queue_reports_it() {
 
 #[tokio::test]
 async fn closure_can_be_tested_with_a_fake_delivery() {
-    let handler = vtq::json(|charge: Charge, context: Context| async move {
+    let handler = vtq::worker::json(|charge: Charge, context: Context| async move {
         if context.cancelled() == Some(CancelCause::LeaseLost) {
             return Err(Failure::defer(Duration::from_secs(charge.order.unsigned_abs())));
         }

@@ -7,9 +7,8 @@ use serde_json::{Value, json};
 use vtq::batch::{Batch, FollowUp};
 use vtq::schedule::Schedule;
 use vtq::topic::Subscription;
-use vtq::{
-    Backoff, Context, ErrorKind, Failure, Job, JobKeys, OnConflict, QueueOptions, SendOptions, handler_fn,
-};
+use vtq::worker::handler_fn;
+use vtq::{Backoff, Context, ErrorKind, Failure, Job, JobKeys, OnConflict, QueueOptions, SendOptions};
 
 use super::{Fixture, until};
 

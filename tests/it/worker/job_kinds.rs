@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use vtq::worker::json as typed;
-use vtq::{Context, Failure, Job, QueueOptions, Stopped, WorkerBuilder, testing};
+use vtq::worker::{Stopped, WorkerBuilder};
+use vtq::{Context, Failure, Job, QueueOptions, testing};
 
 use super::Fixture;
 use super::log::start_log;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::worker::Location;
-use vtq::{CancelCause, Capsule, Context, Message, MessageId, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{CancelCause, Capsule, Location, WorkerEvent, handler_fn};
+use vtq::{Context, Message, MessageId, QueueOptions};
 
 use super::{Fixture, LONG_JOB, LONG_LEASE, SHORT_LEASE, gated, until};
 
@@ -147,7 +147,8 @@ async fn cancelled_message_stops_its_handler() {
 async fn lease_of_a_prefetched_message_does_not_expire() {
     let fixture = Fixture::new(short_lease()).await;
     fixture.send_all(0..80).await;
-    let capsule = vtq::Capsule::new(["q"], handler_fn(|_, _| tokio::time::sleep(Duration::from_millis(100))));
+    let capsule =
+        vtq::worker::Capsule::new(["q"], handler_fn(|_, _| tokio::time::sleep(Duration::from_millis(100))));
 
     let worker = vtq::Worker::builder(&fixture.vtq).capsule(capsule.concurrency(1)).once().build().unwrap();
     let stopped = worker.run(std::future::pending()).await.unwrap();

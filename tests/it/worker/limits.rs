@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use vtq::{QueueOptions, handler_fn};
+use vtq::QueueOptions;
+use vtq::worker::handler_fn;
 
 use super::{Fixture, until};
 

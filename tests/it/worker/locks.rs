@@ -1,7 +1,8 @@
 //! A lock on a table takes no lease from a healthy worker.
 
 use futures_util::future::join_all;
-use vtq::{QueueOptions, WorkerEvent, handler_fn};
+use vtq::QueueOptions;
+use vtq::worker::{WorkerEvent, handler_fn};
 
 use super::{Fixture, until};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tracing::Dispatch;
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
-use vtq::{Backoff, Ending, Failure, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{Ending, WorkerEvent, handler_fn};
+use vtq::{Backoff, Failure, QueueOptions};
 use vtq_tests::Log;
 
 use super::{Fixture, until};

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use vtq::{Condition, QueueOptions, WakeUp, WorkerEvent, WorkerState, handler_fn};
+use vtq::QueueOptions;
+use vtq::admin::WorkerState;
+use vtq::worker::{Condition, WakeUp, WorkerEvent, handler_fn};
 
 use super::{Fixture, Running, until};
 

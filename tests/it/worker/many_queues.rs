@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use vtq::{Capsule, QueueOptions, WakeUp, WorkerBuilder, WorkerEvent, handler_fn};
+use vtq::QueueOptions;
+use vtq::worker::{Capsule, WakeUp, WorkerBuilder, WorkerEvent, handler_fn};
 
 use super::{Fixture, Running, until};
 

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use vtq::worker::{Next, batch_fn};
-use vtq::{Context, Failure, Job, Message, Outcome, QueueOptions, handler_fn};
+use vtq::worker::{Next, Outcome, batch_fn, handler_fn};
+use vtq::{Context, Failure, Job, Message, QueueOptions};
 
 use super::Fixture;
 

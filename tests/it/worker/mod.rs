@@ -86,10 +86,8 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
-use vtq::{
-    Handler, Lease, Outgoing, Queue, QueueOptions, ReadOptions, SendOptions, Stopped, Vtq, Worker,
-    WorkerBuilder,
-};
+use vtq::worker::{Handler, Stopped, WorkerBuilder};
+use vtq::{Lease, Outgoing, Queue, QueueOptions, ReadOptions, SendOptions, Vtq, Worker};
 use vtq_tests::{Events, TestDb};
 
 /// A lease for handlers to outlast. It survives a stall of 4 s. Tests that need no renewal in time use `LONG_LEASE`.
@@ -133,7 +131,7 @@ impl Fixture {
         concurrency: usize,
         setup: impl FnOnce(WorkerBuilder) -> WorkerBuilder,
     ) -> Running {
-        let capsule = vtq::Capsule::new(["q"], handler).concurrency(concurrency);
+        let capsule = vtq::worker::Capsule::new(["q"], handler).concurrency(concurrency);
         self.start_custom(|builder| setup(builder.capsule(capsule)))
     }
 
@@ -200,7 +198,7 @@ pub(crate) struct Running {
     task: JoinHandle<vtq::Result<Stopped>>,
     stop: Option<oneshot::Sender<()>>,
     pub(crate) events: Events,
-    health: vtq::WorkerHealth,
+    health: vtq::worker::WorkerHealth,
 }
 
 impl Running {
@@ -235,7 +233,7 @@ pub(crate) async fn until(what: &str, is_so: impl AsyncFnMut() -> bool) {
 
 /// A handler that waits for a permit, and so runs as long as the test likes.
 pub(crate) fn gated(gate: Arc<tokio::sync::Semaphore>) -> impl Handler {
-    vtq::handler_fn(move |_, _| pass(gate.clone()))
+    vtq::worker::handler_fn(move |_, _| pass(gate.clone()))
 }
 
 async fn pass(gate: Arc<tokio::sync::Semaphore>) {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use vtq::{Capsule, Handler, Outgoing, QueueOptions, ReadOptions, SendOptions, Worker, handler_fn};
+use vtq::worker::{Capsule, Handler, handler_fn};
+use vtq::{Outgoing, QueueOptions, ReadOptions, SendOptions, Worker};
 
 use super::Fixture;
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use vtq::{Capsule, ConnectOptions, Message, QueueOptions, WakeUp, Worker, WorkerEvent, handler_fn};
+use vtq::worker::{Capsule, WakeUp, WorkerEvent, handler_fn};
+use vtq::{ConnectOptions, Message, QueueOptions, Worker};
 
 use super::{Fixture, until};
 
@@ -121,7 +122,7 @@ async fn refusing_pooler(refusals: usize, port: i32) -> u16 {
     let gate = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let own = gate.local_addr().unwrap().port();
     tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..=usize::MAX {
             let (mut client, _) = gate.accept().await.unwrap();
             if number < refusals {
                 let fields = b"SFATAL\0CXX000\0MCouldn't connect to compute node\0\0";

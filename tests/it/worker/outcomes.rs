@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::json as value;
-use vtq::{
-    Backoff, CancelCause, Context, Ending, Failure, Handler, Message, Outcome, Outgoing, QueueOptions,
-    SendOptions, WorkerEvent, batch_fn, handler_fn, json,
-};
+use vtq::worker::{CancelCause, Ending, Handler, Outcome, WorkerEvent, batch_fn, handler_fn, json};
+use vtq::{Backoff, Context, Failure, Message, Outgoing, QueueOptions, SendOptions};
 
 use super::{Fixture, until};
 

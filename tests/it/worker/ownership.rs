@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use vtq::worker::batch_fn;
-use vtq::{Handler, Message, QueueOptions, handler_fn};
+use vtq::worker::{Handler, batch_fn, handler_fn};
+use vtq::{Message, QueueOptions};
 
 use super::{Fixture, LONG_LEASE, until};
 

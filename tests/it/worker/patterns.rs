@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{Capsule, ConnectOptions, Context, QueueOptions, WakeUp, WorkerEvent, handler_fn};
+use vtq::worker::{Capsule, WakeUp, WorkerEvent, handler_fn};
+use vtq::{ConnectOptions, Context, QueueOptions};
 
 use super::{Fixture, Running, gated, until};
 

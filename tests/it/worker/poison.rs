@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::worker::Location;
-use vtq::{Capsule, Condition, Handler, Message, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{Capsule, Condition, Handler, Location, WorkerEvent, handler_fn};
+use vtq::{Message, QueueOptions};
 
 use super::{Fixture, LONG_LEASE, Running, gated, until};
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Semaphore;
-use vtq::{Message, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{WorkerEvent, handler_fn};
+use vtq::{Message, QueueOptions};
 
 use super::{Fixture, LONG_LEASE, gated, until};
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use vtq::{Message, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{WorkerEvent, handler_fn};
+use vtq::{Message, QueueOptions};
 
 use super::{Fixture, until};
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{Context, Failure, Message, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{WorkerEvent, handler_fn};
+use vtq::{Context, Failure, Message, QueueOptions};
 
 use super::{Fixture, LONG_LEASE, until};
 

@@ -1,6 +1,9 @@
 //! Workers whose role owns nothing.
 
-use vtq::{ConnectOptions, Outgoing, Purpose, QueueOptions, Schedule, WorkerEvent, handler_fn};
+use vtq::admin::Purpose;
+use vtq::schedule::Schedule;
+use vtq::worker::{WorkerEvent, handler_fn};
+use vtq::{ConnectOptions, Outgoing, QueueOptions};
 
 use super::{Fixture, until};
 

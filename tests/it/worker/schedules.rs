@@ -1,10 +1,9 @@
 //! Any worker fires any schedule, and each tick is sent once.
 
 use serde_json::json;
-use vtq::{
-    Capsule, ConnectOptions, Created, ErrorKind, Missed, Outgoing, QueueOptions, Schedule, ScheduleState,
-    Worker, WorkerEvent, handler_fn,
-};
+use vtq::schedule::{Missed, Schedule, ScheduleState};
+use vtq::worker::{Capsule, WorkerEvent, handler_fn};
+use vtq::{ConnectOptions, Created, ErrorKind, Outgoing, QueueOptions, Worker};
 
 use super::{Fixture, Running, until};
 

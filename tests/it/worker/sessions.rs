@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use vtq::{Outgoing, QueueOptions, Schedule, WorkerEvent, handler_fn};
+use vtq::schedule::Schedule;
+use vtq::worker::{WorkerEvent, handler_fn};
+use vtq::{Outgoing, QueueOptions};
 
 use super::{Fixture, Running, until};
 

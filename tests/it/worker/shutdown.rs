@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use vtq::{Condition, ErrorKind, QueueOptions, Vtq, WakeUp, Worker, WorkerEvent, handler_fn};
+use vtq::worker::{Condition, WakeUp, WorkerEvent, handler_fn};
+use vtq::{ErrorKind, QueueOptions, Vtq, Worker};
 use vtq_tests::TestDb;
 
 use super::{Fixture, gated, until};
@@ -41,7 +42,7 @@ async fn running_handlers_finish_and_other_messages_are_released() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_still_running_at_the_drain_timeout_are_released() {
     let fixture = with_messages(2).await;
-    let setup = |builder: vtq::WorkerBuilder| {
+    let setup = |builder: vtq::worker::WorkerBuilder| {
         builder.drain_timeout(Duration::from_millis(200)).grace(Duration::from_millis(100))
     };
     let worker = fixture.start(handler_fn(|_, _| std::future::pending::<()>()), setup);
@@ -65,7 +66,7 @@ async fn handler_that_blocks_its_thread_does_not_delay_the_shutdown() {
             let _ = blocked.lock().unwrap().recv();
         }
     });
-    let setup = |builder: vtq::WorkerBuilder| {
+    let setup = |builder: vtq::worker::WorkerBuilder| {
         builder.drain_timeout(Duration::from_millis(200)).grace(Duration::from_millis(100))
     };
     let worker = fixture.start(handler, setup);
@@ -82,7 +83,7 @@ async fn handler_that_blocks_its_thread_does_not_delay_the_shutdown() {
 async fn worker_does_not_start_without_its_queue() {
     let db = TestDb::new().await;
     let vtq = Vtq::connect(db.url()).await.unwrap();
-    let capsule = vtq::Capsule::new(["nope"], handler_fn(|_, _| async {}));
+    let capsule = vtq::worker::Capsule::new(["nope"], handler_fn(|_, _| async {}));
 
     let worker = Worker::builder(&vtq).capsule(capsule).build().unwrap();
     let error = worker.run(std::future::pending()).await.unwrap_err();
@@ -98,7 +99,7 @@ async fn worker_does_not_start_without_its_queue() {
 async fn worker_does_not_start_on_a_database_without_vtq() {
     let db = TestDb::empty().await;
     let vtq = Vtq::connect(db.url()).await.unwrap();
-    let capsule = vtq::Capsule::new(["q"], handler_fn(|_, _| async {}));
+    let capsule = vtq::worker::Capsule::new(["q"], handler_fn(|_, _| async {}));
 
     let worker = Worker::builder(&vtq).capsule(capsule).build().unwrap();
     let error = worker.run(std::future::pending()).await.unwrap_err();
@@ -110,7 +111,7 @@ async fn worker_does_not_start_on_a_database_without_vtq() {
 #[tokio::test]
 async fn renewal_interval_above_a_third_of_the_lease_is_rejected() {
     let fixture = with_messages(0).await;
-    let capsule = vtq::Capsule::new(["q"], handler_fn(|_, _| async {}));
+    let capsule = vtq::worker::Capsule::new(["q"], handler_fn(|_, _| async {}));
 
     for heartbeat in [Duration::from_millis(1100), Duration::MAX] {
         let builder = Worker::builder(&fixture.vtq).capsule(capsule.clone()).heartbeat(heartbeat);
@@ -129,8 +130,8 @@ async fn renewal_interval_above_a_third_of_the_lease_is_rejected() {
 #[test]
 fn invalid_configuration_is_rejected_at_build_time() {
     let vtq = vtq::ConnectOptions::from_url("postgres://localhost/none").unwrap().lazy().unwrap();
-    let capsule = || vtq::Capsule::new(["q"], handler_fn(|_, _| async {}));
-    let refusal = |builder: vtq::WorkerBuilder| builder.build().unwrap_err().to_string();
+    let capsule = || vtq::worker::Capsule::new(["q"], handler_fn(|_, _| async {}));
+    let refusal = |builder: vtq::worker::WorkerBuilder| builder.build().unwrap_err().to_string();
 
     assert_eq!(refusal(Worker::builder(&vtq)), "a worker needs at least one queue");
     assert_eq!(
@@ -176,7 +177,7 @@ async fn cancellation_check_releases_the_job_and_ok_completes_it() {
     fixture.send_all(["ok", "check", "select", "step"]).await;
     let waiting = Arc::new(Semaphore::new(0));
     let handler = |waiting: Arc<Semaphore>| {
-        vtq::json(move |way: String, context: vtq::Context| {
+        vtq::worker::json(move |way: String, context: vtq::Context| {
             let waiting = waiting.clone();
             async move {
                 let work = async || {

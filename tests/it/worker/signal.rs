@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use vtq::{Capsule, QueueOptions, Worker, handler_fn};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{QueueOptions, Worker};
 use vtq_tests::connect;
 
 use super::{Fixture, until};

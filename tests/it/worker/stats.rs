@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use vtq::{Context, Failure, Message, QueueOptions, handler_fn};
+use vtq::worker::handler_fn;
+use vtq::{Context, Failure, Message, QueueOptions};
 
 use super::{Fixture, until};
 

@@ -128,7 +128,7 @@ impl Job for Node {
 async fn one_slot_runs_a_parent_and_its_children_and_one_retry_recovers_both() {
     let f = fixture().await;
     let worker = f.start_custom(|builder| {
-        builder.capsule(vtq::Capsule::job::<Node>(AtomicUsize::new(1)).concurrency(1))
+        builder.capsule(vtq::worker::Capsule::job::<Node>(AtomicUsize::new(1)).concurrency(1))
     });
 
     let id = send(&f, &Node::Parent((1..=20).collect())).await;
@@ -150,7 +150,7 @@ async fn writes_of_a_step_in_a_transaction_commit_with_it_and_roll_back_without_
     let handler = typed(|(): (), context: Context| async move {
         let read_ct = context.lease().read_ct;
         let retry = || Failure::new("again").retry_after(Duration::ZERO);
-        let write = async |tx: &vtq::Transaction| {
+        let write = async |tx: &vtq::worker::Transaction| {
             tx.execute("INSERT INTO receipt VALUES ($1)", &[&read_ct]).await?;
             if read_ct == 1 { Err(retry()) } else { Ok(read_ct) }
         };

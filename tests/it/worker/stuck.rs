@@ -7,7 +7,8 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use tokio::sync::Semaphore;
 use tower::ServiceExt;
-use vtq::{Condition, ErrorKind, Message, QueueOptions, WorkerEvent, handler_fn};
+use vtq::worker::{Condition, WorkerEvent, handler_fn};
+use vtq::{ErrorKind, Message, QueueOptions};
 use vtq_web::Page;
 
 use super::{Fixture, Running, SHORT_LEASE, until};
@@ -48,7 +49,7 @@ async fn send(fixture: &Fixture, blocks: bool, key: &str) -> i64 {
     fixture.number(&send).await
 }
 
-async fn get(fixture: &Fixture, health: &vtq::WorkerHealth, path: &str) -> (u16, String) {
+async fn get(fixture: &Fixture, health: &vtq::worker::WorkerHealth, path: &str) -> (u16, String) {
     let request = Request::get(path).header("host", "localhost").body(Body::empty()).unwrap();
     let response = Page::new(&fixture.vtq).worker(health.clone()).router().oneshot(request).await.unwrap();
     let status = response.status().as_u16();

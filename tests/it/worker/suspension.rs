@@ -190,7 +190,7 @@ async fn repeated_step_in_a_transaction_returns_the_committed_value_and_writes_n
         let (queue, client) = (queue.clone(), client.clone());
         async move {
             let lease = context.lease();
-            let repeat = async |tx: &vtq::Transaction| {
+            let repeat = async |tx: &vtq::worker::Transaction| {
                 // An earlier call has committed, but its response was lost.
                 let save = "SELECT vtq.step_save('q', $1, $2, 'receipt', '1')";
                 client.execute(save, &[&lease.id, &lease.read_ct]).await?;

@@ -12,7 +12,8 @@ use opentelemetry_sdk_0_33::error::OTelSdkResult;
 use opentelemetry_sdk_0_33::trace::{Sampler, SdkTracerProvider, SpanData, SpanExporter};
 use serde_json::json;
 use tracing_subscriber::layer::SubscriberExt;
-use vtq::{Failure, Outgoing, QueueOptions, SendOptions, handler_fn};
+use vtq::worker::handler_fn;
+use vtq::{Failure, Outgoing, QueueOptions, SendOptions};
 use vtq_tests::wait_until;
 
 use super::Fixture;

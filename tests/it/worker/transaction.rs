@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use vtq::{
-    Context, Ending, ErrorKind, Failure, Handler, Message, QueueOptions, Vtq, WorkerEvent, handler_fn,
-};
+use vtq::worker::{Ending, Handler, WorkerEvent, handler_fn};
+use vtq::{Context, ErrorKind, Failure, Message, QueueOptions, Vtq};
 
 use super::{Fixture, LONG_JOB, LONG_LEASE, SHORT_LEASE, until};
 

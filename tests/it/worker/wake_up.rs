@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use vtq::{ConnectOptions, Outgoing, QueueOptions, SendOptions, WakeUp, WorkerEvent, handler_fn};
+use vtq::worker::{WakeUp, WorkerEvent, handler_fn};
+use vtq::{ConnectOptions, Outgoing, QueueOptions, SendOptions};
 
 use super::{Fixture, Running, until};
 

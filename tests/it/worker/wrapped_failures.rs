@@ -8,8 +8,9 @@ use std::{env, io};
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use vtq::steps::StepOptions;
+use vtq::worker::Capsule;
 use vtq::worker::json as typed;
-use vtq::{Backoff, Capsule, Context, Failure, QueueOptions, Vtq, Worker};
+use vtq::{Backoff, Context, Failure, QueueOptions, Vtq, Worker};
 
 use super::until;
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 use vtq::steps::{SignalOutcome, StepOptions};
+use vtq::worker::{Capsule, handler_fn};
 use vtq::{
-    Capsule, Context, ErrorKind, Failure, Job, OnConflict, Outgoing, Queue, QueueOptions, ReadOptions,
-    SendOptions, Settled, UniqueUntil, Vtq, Worker, handler_fn,
+    Context, ErrorKind, Failure, Job, OnConflict, Outgoing, Queue, QueueOptions, ReadOptions, SendOptions,
+    Settled, UniqueUntil, Vtq, Worker,
 };
 use vtq_dev::Cluster;
 

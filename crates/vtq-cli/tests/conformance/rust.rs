@@ -223,7 +223,7 @@ async fn act(action: &Value, context: &Context) -> Result<Value, Failure> {
         "step" => context.step(name, delivery).await,
         "nested" => context.step(name, || context.step("inner", delivery)).await,
         "transaction" => {
-            let insert = async |tx: &vtq::Transaction| {
+            let insert = async |tx: &vtq::worker::Transaction| {
                 tx.execute("INSERT INTO effect (attempt) VALUES ($1)", &[&read_ct]).await?;
                 delivery().await
             };

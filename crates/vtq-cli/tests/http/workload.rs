@@ -9,7 +9,8 @@ use chrono::{DateTime, Utc};
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
-use vtq::{Capsule, Context, Failure, Message, Worker, handler_fn};
+use vtq::worker::{Capsule, handler_fn};
+use vtq::{Context, Failure, Message, Worker};
 use vtq_tests::wait_until;
 
 use crate::site::{LIMIT, Site, request};

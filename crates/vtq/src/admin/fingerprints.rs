@@ -58,7 +58,6 @@ impl Queue {
     #[doc(hidden)]
     pub async fn explanations(&self, ids: &[MessageId]) -> Result<HashMap<MessageId, String>> {
         let statement = "SELECT msg_id, explanation::text FROM vtq._explain_many($1, $2)";
-        let on_older_schema = "SELECT i.id, vtq.explain($1, i.id)::text FROM unnest($2::bigint[]) AS i (id)";
         let mut ids = ids.to_vec();
         ids.sort_unstable();
         ids.dedup();
@@ -66,13 +65,8 @@ impl Queue {
         let mut found = HashMap::new();
         for ids in ids.chunk_by(|one, next| of_id(*one, shard_ct) == of_id(*next, shard_ct)) {
             let params: Params<'_> = &[&self.name.as_str(), &ids];
-            let what = "explain messages of";
-            let rows: Vec<MessageText> = match self.query(what, statement, params).on_shard_of(ids[0]).await {
-                Err(error) if error.is_missing_function() => {
-                    self.query(what, on_older_schema, params).on_shard_of(ids[0]).await?
-                }
-                rows => rows?,
-            };
+            let rows: Vec<MessageText> =
+                self.query("explain messages of", statement, params).on_shard_of(ids[0]).await?;
             found.extend(rows.into_iter().map(|row| (row.id, row.text)));
         }
         Ok(found)

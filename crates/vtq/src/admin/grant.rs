@@ -2,7 +2,6 @@
 
 use crate::client::Vtq;
 use crate::error::Result;
-use crate::migrate::lock_sql;
 use crate::name::QueueName;
 use crate::queue::Queue;
 use crate::sql::call;
@@ -56,13 +55,6 @@ const BATCH: usize = 100;
 /// How many queues one revocation covers. From PostgreSQL 18, it holds up to seven locks for each.
 const REVOKE_BATCH: usize = 500;
 
-/// Makes a statement take turns with a migration, also while the functions of a release before 0.3.0 are installed.
-/// `is_dry` is the parameter that is true in a dry run.
-fn in_turn(statement: &str, is_dry: &str) -> String {
-    let takes_lock = "pg_catalog.to_regproc('vtq._lock_schema') IS NOT NULL";
-    format!("{statement} WHERE CASE WHEN {is_dry}::boolean OR {takes_lock} THEN true ELSE {} END", lock_sql())
-}
-
 /// Privileges.
 impl Queue {
     /// Grants a role the privileges for a purpose on this queue. Returns the GRANT statements that it ran.
@@ -83,7 +75,7 @@ impl Queue {
 
     /// Returns the GRANT statements that a role lacks, and runs them unless `is_dry`.
     async fn needed_grants(&self, role: &str, purpose: Purpose, is_dry: bool) -> Result<Vec<String>> {
-        let statement = &in_turn("SELECT vtq.grant($1, $2, $3, $4)", "$4");
+        let statement = "SELECT vtq.grant($1, $2, $3, $4)";
         let params: Params<'_> = &[&self.name.as_str(), &role, &purpose.word(), &is_dry];
         self.query("grant privileges on", statement, params).run().await
     }
@@ -104,7 +96,7 @@ impl Vtq {
         purpose: Purpose,
         is_dry: bool,
     ) -> Result<Vec<String>> {
-        let statement = &in_turn("SELECT vtq._grant($1, $2, $3, $4)", "$4");
+        let statement = "SELECT vtq._grant($1, $2, $3, $4)";
         let client = self.client().await?;
         let what = "grant privileges on queues";
         let mut statements = Vec::new();
@@ -124,7 +116,7 @@ impl Vtq {
     /// Fails with `InvalidArgument` if the role does not exist, and with `PermissionDenied` unless the caller can revoke
     /// all of the privileges. Each transaction covers 500 queues.
     pub async fn revoke(&self, queues: &[QueueName], role: &str, is_dry: bool) -> Result<Vec<String>> {
-        let statement = &in_turn("SELECT vtq._revoke($1, $2, $3)", "$3");
+        let statement = "SELECT vtq._revoke($1, $2, $3)";
         let names: Vec<&str> = queues.iter().map(QueueName::as_str).collect();
         let what = "revoke privileges on queues";
         // Only a single dry run can see that the role is losing its last queue.

@@ -1,7 +1,7 @@
 //! The table `vtq._migration`, which records what was installed, with which checksum and by which release.
 
 use super::file::{FUNCTIONS_CHECKSUM, PGMQ_CHECKSUM, checksum};
-use super::revision::{REVISION, oldest_supported};
+use super::revision::{OLDEST, REVISION};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::call::{self, Caller};
 use crate::sql::param::Params;
@@ -15,7 +15,7 @@ pub(super) const LOCK: i64 = 0x7674_715f_6d69_6772;
 /// Returns an expression that does what `vtq._lock_schema` does, on a schema of any release. It is always true.
 ///
 /// After an advisory lock alone, the session's caches would not show what the previous holder has created.
-pub(crate) fn lock_sql() -> String {
+pub(super) fn lock_sql() -> String {
     format!(
         "pg_catalog.concat(pg_catalog.pg_advisory_xact_lock({LOCK}), \
          pg_catalog.pg_get_object_address('schema', '{{pg_catalog}}', '{{}}')) IS NOT NULL"
@@ -40,24 +40,17 @@ pub enum SchemaState {
     Behind,
 }
 
-/// The oldest program that a row supports: what the migration states, or for a set of functions what all of them do.
-pub(super) fn oldest_revision(version: i32) -> i32 {
-    let migration = MIGRATIONS.iter().find(|migration| migration.version == version);
-    migration.map_or_else(oldest_supported, |migration| migration.oldest_revision)
-}
-
 pub(super) fn record_sql(version: i32, name: &str, checksum: &str) -> String {
     // No escaping is needed: none of these values is user input.
     format!(
         "\nINSERT INTO vtq._migration (version, name, checksum, vtq_version, revision, oldest_revision) \
          VALUES ({version}, '{name}', '{checksum}', '{VERSION}', {}, {});",
-        *REVISION,
-        oldest_revision(version)
+        *REVISION, OLDEST.revision
     )
 }
 
 pub(super) async fn record<C: Caller>(client: &C, version: i32, name: &str, checksum: &str) -> Result<()> {
-    let params: Params<'_> = &[&version, &name, &checksum, &VERSION, &*REVISION, &oldest_revision(version)];
+    let params: Params<'_> = &[&version, &name, &checksum, &VERSION, &*REVISION, &OLDEST.revision];
     call::rows(client, "record a migration", install::RECORD_MIGRATION, params).await.map(drop)
 }
 

@@ -12,9 +12,13 @@ const RECORDED: &str = include_str!("../../sql/revisions.txt");
 /// This program's revision. Programs that predate revisions count as revision 0.
 pub(crate) static REVISION: LazyLock<i32> = LazyLock::new(|| revision_of(&sql_checksum(), RECORDED));
 
-/// The oldest revision of a program that works with the schema that this program installs.
-pub(super) fn oldest_supported() -> i32 {
-    MIGRATIONS.iter().map(|migration| migration.oldest_revision).max().unwrap_or(0)
+/// The oldest release whose programs may run on the schema that this program installs.
+pub(super) const OLDEST: Release = Release { version: "0.7.0", revision: 29 };
+
+/// A release, and its schema revision. The workers of a database record only their version.
+pub(super) struct Release {
+    pub(super) version: &'static str,
+    pub(super) revision: i32,
 }
 
 /// The checksum of all SQL that this program installs.
@@ -68,6 +72,6 @@ mod tests {
 
     #[test]
     fn program_supports_its_own_schema() {
-        assert!(oldest_supported() <= *REVISION);
+        assert!(OLDEST.revision <= *REVISION);
     }
 }

@@ -3,18 +3,26 @@
 //! `script.sql` is the frame, and declares the variables. The statements are those that `step.rs` runs.
 
 use super::file::checksum;
-use super::history::{FUNCTIONS_VERSION, PGMQ_VERSION, REBUILD_VERSION, VERSION, lock_sql, oldest_revision};
+use super::history::{FUNCTIONS_VERSION, PGMQ_VERSION, REBUILD_VERSION, VERSION, lock_sql};
 use super::options::MigrateOptions;
-use super::revision::REVISION;
+use super::revision::{OLDEST, REVISION};
 use super::step::{RETIRING_REVISION, SETTINGS, Step};
-use super::{functions, owner};
+use super::{functions, old_workers, owner};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sql::{self, File, LAST_GRANTING_VERSION, LAST_OFFLINE_VERSION, MIGRATIONS, Migration, install};
 
 const FRAME: &str = include_str!("script.sql");
 /// Each release, and the number of migrations that every build with its version has.
-const RELEASES: [(&str, usize); 7] =
-    [("0.1.0", 9), ("0.2.0", 12), ("0.3.0", 14), ("0.4.0", 16), ("0.5.0", 17), ("0.6.0", 19), ("0.7.0", 22)];
+const RELEASES: [(&str, usize); 8] = [
+    ("0.1.0", 9),
+    ("0.2.0", 12),
+    ("0.3.0", 14),
+    ("0.4.0", 16),
+    ("0.5.0", 17),
+    ("0.6.0", 19),
+    ("0.7.0", 22),
+    ("0.8.0", 23),
+];
 /// Stands for a database without vtq. Its script also upgrades every release.
 const NO_RELEASE: &str = "none";
 
@@ -30,6 +38,7 @@ pub(super) fn generate(release: &str, options: &MigrateOptions) -> Result<String
         format!("Upgrades the schema of vtq from {release} to {VERSION}.")
     };
     checks.push(check_history(release, applied, is_pgmq_wanted));
+    checks.push(execute(&old_workers::refusal_sql()));
     let steps = missing.iter().flat_map(Step::of_migration).chain(Step::CLOSING);
     let steps: Vec<String> = steps.map(|step| render(&step, is_pgmq_wanted)).collect();
     Ok(FRAME
@@ -232,7 +241,7 @@ fn record(version: i32, name: &str, files: &[File]) -> String {
         quoted(install::RECORD_MIGRATION),
         checksum(files),
         *REVISION,
-        oldest_revision(version)
+        OLDEST.revision
     )
 }
 

@@ -12,7 +12,7 @@ use super::history::{FUNCTIONS_VERSION, History, REBUILD_VERSION, forget, needs_
 use super::report::MigrateReport;
 use super::revision::REVISION;
 use super::tables::{self, Schema};
-use super::{functions, pgmq};
+use super::{functions, old_workers, pgmq};
 use crate::error::{Error, Result};
 use crate::sql::call;
 use crate::sql::param::Params;
@@ -204,7 +204,11 @@ async fn inspect(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<(History,
         join3(History::load(tx), Schema::load(tx), pgmq::Layer::load(tx, is_pgmq_wanted)).await;
     let history = history?;
     history.check()?;
-    Ok((history, schema?, layer?))
+    let (schema, layer) = (schema?, layer?);
+    if schema == Schema::Ours && !history.has_our_functions() && !history.is_newer() {
+        run(tx, &old_workers::refusal_sql()).await?;
+    }
+    Ok((history, schema, layer))
 }
 
 async fn plan(tx: &Transaction<'_>, is_pgmq_wanted: bool) -> Result<Next> {

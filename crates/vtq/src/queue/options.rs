@@ -220,12 +220,6 @@ impl QueueOptions {
         self.with(option, value)
     }
 
-    /// The former name of [`reset`](Self::reset).
-    #[doc(hidden)]
-    pub fn give_back(self, option: &str) -> Self {
-        self.reset(option)
-    }
-
     /// Returns the options as the SQL functions take them.
     pub(crate) fn encode(&self) -> Result<Json<String>> {
         payload::encode("options", &self.0).map(Json)

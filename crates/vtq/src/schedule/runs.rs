@@ -119,15 +119,13 @@ impl Vtq {
         self.documents_on_first("list the outcomes of schedules", statement, &[]).await
     }
 
-    /// Lists the schedules with their outcomes, which are empty for an older schema or a role that may not read them. For
-    /// the CLI and the web UI.
+    /// Lists the schedules with their outcomes, which are empty for a role that may not read them. For the CLI
+    /// and the web UI.
     #[doc(hidden)]
     pub async fn schedules_with_outcomes(&self) -> Result<Vec<(ScheduleInfo, ScheduleOutcome)>> {
         let schedules = self.schedules().await?;
         let outcomes = match self.schedule_outcomes().await {
-            Err(error) if matches!(error.kind(), ErrorKind::NotMigrated | ErrorKind::PermissionDenied) => {
-                Vec::new()
-            }
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Vec::new(),
             outcomes => outcomes?,
         };
         let mut by_name: HashMap<_, _> = outcomes.into_iter().map(|one| (one.name.clone(), one)).collect();

@@ -3,7 +3,7 @@
 //! The log contains IDs, names and error messages, but never a payload, a header or a password. Logs are read in
 //! terminals and by line-based tools, so external text is sanitized.
 //!
-//! `event` and `msg_id` have the names that `vtq start` uses. `id`, `ids` and `batch` stay for the log queries of 0.2.0.
+//! `event` and `msg_id` have the names that `vtq start` uses. The manual also lists `id`, `ids` and `batch`, which repeat IDs.
 
 use std::fmt;
 use std::sync::Arc;

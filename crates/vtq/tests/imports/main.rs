@@ -5,9 +5,6 @@
 //! `mod x;`, re-exports and `#[cfg(test)]` items are not dependencies. Method calls are not followed.
 #![allow(clippy::unwrap_used)]
 
-mod released_api;
-mod released_jobs;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,9 @@
--- The private functions that supported programs call, with their arguments and result columns. `generate` adds lines.
--- Remove a line only together with a migration whose oldest_revision excludes every program that makes the call.
+-- The private functions that the previous release and this one call, with their arguments and result columns.
+-- The script list-calls writes this file.
+SELECT * FROM vtq."_q.ack"(NULL::bigint[], NULL::integer[], NULL::integer);
+SELECT * FROM vtq."_q.extend"(NULL::bigint[], NULL::integer[], NULL::interval, NULL::boolean[], NULL::integer);
+SELECT * FROM vtq."_q.send"(NULL::jsonb, NULL::jsonb, NULL::interval, NULL::timestamp with time zone, NULL::integer, NULL::integer, NULL::jsonb, NULL::timestamp with time zone);
+SELECT * FROM vtq."_q.send_batch"(NULL::jsonb[], NULL::jsonb[], NULL::interval, NULL::timestamp with time zone, NULL::integer, NULL::integer, NULL::jsonb, NULL::timestamp with time zone);
 SELECT * FROM vtq._access_statements(NULL::text[]);
 SELECT * FROM vtq._ack_results(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer, NULL::text[], NULL::text[]);
 SELECT * FROM vtq._admit_arrivals(NULL::text);
@@ -29,14 +33,11 @@ SELECT * FROM vtq._extend_isolation(NULL::text, NULL::interval);
 SELECT * FROM vtq._flush();
 SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._hand_in(NULL::text, NULL::integer, NULL::interval, NULL::jsonb);
-SELECT * FROM vtq._holds_key(NULL::vtq._message);
-SELECT * FROM vtq._is_leased_to(NULL::vtq._message, NULL::integer);
 SELECT * FROM vtq._is_reader_connected(NULL::text, NULL::bigint);
 SELECT * FROM vtq._keep_index_partial(NULL::text);
 SELECT * FROM vtq._kind_totals();
 SELECT * FROM vtq._last_suspension(NULL::text, NULL::bigint);
 SELECT * FROM vtq._length(NULL::text);
-SELECT * FROM vtq._limit_suspects(NULL::integer, NULL::text[], NULL::boolean);
 SELECT * FROM vtq._locked(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._lost_queues();
 SELECT * FROM vtq._max_unstarted(NULL::text);
@@ -49,7 +50,6 @@ SELECT * FROM vtq._postpone_suspects(NULL::text, NULL::bigint[], NULL::integer[]
 SELECT * FROM vtq._prepare_queues();
 SELECT * FROM vtq._probe_locks(NULL::text);
 SELECT * FROM vtq._queues_to_copy();
-SELECT * FROM vtq._queues_with_batches(NULL::text[]);
 SELECT * FROM vtq._rebuild_queue(NULL::text);
 SELECT * FROM vtq._record_late(NULL::text, NULL::bigint[], NULL::integer[], NULL::text[]);
 SELECT * FROM vtq._record_outcome_errors(NULL::text, NULL::jsonb);
@@ -65,7 +65,6 @@ SELECT * FROM vtq._release_interrupted(NULL::text, NULL::bigint[], NULL::integer
 SELECT * FROM vtq._release_suspects(NULL::text, NULL::bigint[], NULL::integer[], NULL::text, NULL::integer);
 SELECT * FROM vtq._release_to_isolate(NULL::text, NULL::bigint[], NULL::integer[], NULL::text, NULL::integer);
 SELECT * FROM vtq._renew_lapsed(NULL::text, NULL::interval, NULL::integer);
-SELECT * FROM vtq._repair(NULL::boolean);
 SELECT * FROM vtq._repair_catalog();
 SELECT * FROM vtq._repair_queue(NULL::text, NULL::boolean);
 SELECT * FROM vtq._restore_queue(NULL::text);
@@ -79,32 +78,30 @@ SELECT * FROM vtq._set_call_tokens(NULL::text);
 SELECT * FROM vtq._stored_values(NULL::jsonb);
 SELECT * FROM vtq._totals();
 SELECT * FROM vtq._unsaved_failures(NULL::text, NULL::bigint);
-SELECT * FROM vtq._untried(NULL::text);
 SELECT * FROM vtq._withdraw_announcements(NULL::text[], NULL::text);
 SELECT * FROM vtq._worker_silence(NULL::text);
 SELECT * FROM vtq._worker_stops(NULL::text);
-SELECT * FROM vtq._worker_wakes(NULL::text);
 SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_for(NULL::text[], NULL::integer);
 SELECT at, due_in, name, revision, cron, timezone, missed, missed_cap, grace, next_at FROM vtq._due_in(NULL::text[], NULL::integer, NULL::text);
 SELECT batch_id, error FROM vtq._batch_obstacle(NULL::bigint[]);
 SELECT began_at, message_ct FROM vtq._backlog_history(NULL::text, NULL::timestamp with time zone, NULL::interval);
 SELECT code, severity, object, says, remedy, error_message FROM vtq._diagnose(NULL::text[]);
 SELECT depth, queue, msg_id, is_dead FROM vtq._awaited_family(NULL::text, NULL::bigint);
-SELECT due_in, is_written FROM vtq._worker_sleeps(NULL::text[], NULL::text, NULL::interval);
-SELECT due_in, will_notify FROM vtq._check_quiet(NULL::text[], NULL::text, NULL::interval);
+SELECT has_outlook, ids, are_own, seconds FROM vtq."_q.outlook"(NULL::integer, NULL::text, NULL::integer);
 SELECT is_enabled, has_messages, after_ready_at, after_msg_id FROM vtq._breaker_probe(NULL::text, NULL::text, NULL::interval, NULL::boolean, NULL::interval);
 SELECT key_hash, home FROM vtq._pin_keys(NULL::text[]);
 SELECT msg_id, ending FROM vtq._endings(NULL::text, NULL::bigint[], NULL::integer[]);
 SELECT msg_id, explanation FROM vtq._explain_many(NULL::text, NULL::bigint[]);
 SELECT msg_id, isolation, unstarted_ct, has_crashed_alone, expires_in FROM vtq._describe_suspects(NULL::text, NULL::bigint[], NULL::boolean, NULL::boolean);
-SELECT msg_id, key, has_lane, key_limit FROM vtq._held_keys(NULL::text, NULL::bigint[]);
 SELECT msg_id, key, has_lane, key_limit, due_since, earlier_run FROM vtq._describe_deliveries(NULL::text, NULL::bigint[], NULL::boolean);
 SELECT msg_id, outcome, took, error_class, error_message FROM vtq._redrive_failure(NULL::text);
 SELECT msg_id, outcome, took, error_class, error_message FROM vtq._retry_outcomes(NULL::text, NULL::bigint[]);
+SELECT msg_id, read_ct, attempt, ready_at, enqueued_at, last_read_at, vt, headers, message, priority, timeout, is_suspect, has_lane, max_attempts, ends_claim FROM vtq."_q.claim"(NULL::interval, NULL::integer, NULL::timestamp with time zone[], NULL::bigint[], NULL::integer, NULL::integer, NULL::integer, NULL::integer, NULL::text[], NULL::boolean);
+SELECT msg_id, read_ct, attempt, ready_at, enqueued_at, last_read_at, vt, headers, message, priority, timeout, is_suspect, has_lane, max_attempts, ends_claim FROM vtq."_q.claim_quickly"(NULL::interval, NULL::integer, NULL::timestamp with time zone[], NULL::bigint[], NULL::integer, NULL::integer, NULL::integer, NULL::integer, NULL::text[], NULL::boolean);
 SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._stored(NULL::text, NULL::bigint[]);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
 SELECT open_worker_ct, opened_at, last_error FROM vtq._open_breaker(NULL::text);
-SELECT overdue_ct, after_ready_at FROM vtq._overdue(NULL::text, NULL::interval, NULL::integer);
+SELECT overdue_ct, after_ready_at FROM vtq._overdue_v2(NULL::text, NULL::interval, NULL::integer, NULL::text[], NULL::boolean);
 SELECT place, msg_id, outcome FROM vtq._enqueue_once(NULL::jsonb, NULL::jsonb, NULL::text);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::text, NULL::jsonb, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_many(NULL::text, NULL::jsonb, NULL::boolean, NULL::integer);
@@ -119,5 +116,4 @@ SELECT ready_ct, due_in, is_blocked, is_announced, is_written FROM vtq._check_qu
 SELECT says, is_added, is_queue_new FROM vtq._record_declarations(NULL::jsonb, NULL::jsonb);
 SELECT sent_to, target FROM vtq._undo_target(NULL::text, NULL::bigint);
 SELECT tick_at, msg_id FROM vtq._fire(NULL::text, NULL::bigint, NULL::timestamp with time zone, NULL::timestamp with time zone[], NULL::timestamp with time zone, NULL::bigint);
-SELECT vtq._current_name(NULL::text);
 SELECT vtq._replace_migration_record();

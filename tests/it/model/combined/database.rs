@@ -109,7 +109,9 @@ impl Database {
         let commands = r#"pg_dump -f dump.sql "$URL"
             psql -Xq -o /dev/null -v ON_ERROR_STOP=1 -c 'SET client_min_messages = error' -c 'DROP SCHEMA vtq, pgmq, model CASCADE' -f dump.sql "$URL""#;
         shell(&self.cluster, &[("URL", self.cluster.socket_url_for("postgres"))], commands);
-        let remarks = self.observer.query("SELECT vtq._repair(false)", &[]).await.unwrap();
+        let repairs =
+            "SELECT vtq._repair_catalog() UNION ALL SELECT vtq._repair_queue(queue, false) FROM vtq._queue";
+        let remarks = self.observer.query(repairs, &[]).await.unwrap();
         remarks.iter().map(|row| row.get(0)).collect()
     }
 

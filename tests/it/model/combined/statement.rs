@@ -451,7 +451,9 @@ fn read_sql(q: &str, reader: Reader, qty: usize) -> String {
         Reader::Client => format!("vtq.read('{q}', {timeout}, {qty})"),
         Reader::Worker => format!("vtq.read('{q}', {timeout}, {qty}, holder => 1)"),
         Reader::QuickClaim => {
-            format!(r#"vtq."_{q}.quick_claim"({timeout}, {qty}, '{{NULL}}', '{{NULL}}', 1)"#)
+            format!(
+                r#"vtq."_{q}.claim_quickly"({timeout}, {qty}, '{{NULL}}', '{{NULL}}', 1, NULL, NULL, NULL, NULL, NULL)"#
+            )
         }
         Reader::Prefetcher => {
             let terms = format!("{FREE_SLOTS}, {FREE_SLOTS}, NULL, NULL, NULL");

@@ -249,7 +249,7 @@ pub(super) enum Reader {
     Client,
     /// The attempt starts only when the worker extends the lease.
     Worker,
-    /// The quick claim as release 0.6.0 calls it.
+    /// A quick claim without limits on prefetching.
     QuickClaim,
     /// A quick claim for a worker with [`FREE_SLOTS`].
     Prefetcher,

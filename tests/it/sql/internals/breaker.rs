@@ -48,7 +48,6 @@ async fn probes_find_untried_messages_between_retries() {
     assert_eq!(probe(&s, false).await, json!([{"msg_id": 2}]));
     assert_eq!(probe(&s, true).await, json!([{"msg_id": 3}]));
 
-    assert_eq!(s.row("SELECT vtq._untried('q') AS positions").await, json!({"positions": null}));
     assert_eq!(probe(&s, true).await, json!([{"msg_id": 1}]));
 }
 
@@ -79,12 +78,12 @@ async fn overdue_read_returns_only_overdue_messages() {
     let s = Session::with_queue(r#"{"priorities": [1, 0]}"#).await;
     s.run("SELECT vtq.send('q', '1', priority => 1); SELECT vtq.send_batch('q', '{2,3,4}')").await;
     s.run("UPDATE vtq.q SET ready_at = now() - interval '11 min', vt = now() - interval '11 min' WHERE msg_id > 2").await;
-    let read = "SELECT r.msg_id FROM vtq._overdue('q', '10 min', 50) AS o,
+    let read = "SELECT r.msg_id FROM vtq._overdue_v2('q', '10 min', 50, NULL, NULL) AS o,
         vtq.read('q', NULL, o.overdue_ct, o.after_ready_at) AS r";
 
     assert_eq!(s.rows(read).await, json!([{"msg_id": 3}, {"msg_id": 4}]));
 
-    assert_eq!(s.count("vtq._overdue('q', '10 min', 50)").await, 0);
+    assert_eq!(s.count("vtq._overdue_v2('q', '10 min', 50, NULL, NULL)").await, 0);
 }
 
 #[tokio::test]

@@ -29,7 +29,6 @@ async fn functions_that_visit_all_queues_keep_no_locks_on_them() {
         "pgmq.metrics_all()",
         r#"vtq.set_defaults('{"key_rate": null}')"#,
         "vtq._worker_sleeps('{tenant_1,tenant_2,tenant_3}', 'w', '1 s')",
-        "vtq._check_quiet('{tenant_1,tenant_2,tenant_3}', 'w', '1 s')",
         "vtq._check_queues('{tenant_1,tenant_2,tenant_3}', 'w', '{}')",
         "vtq._keys_in_use()",
         "vtq._check_joining(0)",

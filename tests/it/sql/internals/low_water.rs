@@ -81,7 +81,7 @@ async fn reads_and_inspection_skip_the_dead_rows() {
             "vtq._worker_sleeps('{q}', 'w', '1 min')",
             "vtq._check_queues('{q}', 'w', '{q}')",
             "vtq._breaker_probe('q', 'w', '1 s', true, '10 min')",
-            "vtq._overdue('q', '10 min', 10)",
+            "vtq._overdue_v2('q', '10 min', 10, NULL, NULL)",
             "vtq._renew_lapsed('q', '1 min', 1)",
         ];
 

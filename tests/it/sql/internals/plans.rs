@@ -18,7 +18,7 @@ const HOT_CALLS: [&str; 22] = [
     "vtq.defer('q', (SELECT msg_id FROM held WHERE place = 2), 1, '0')",
     "vtq._breaker_probe('q', 'w', '1 s', true, '10 min')",
     "vtq._probe_position('q', false)",
-    "vtq._overdue('q', '10 min', 10)",
+    "vtq._overdue_v2('q', '10 min', 10, NULL, NULL)",
     "vtq.dead_letter('q', (SELECT msg_id FROM held WHERE place = 3), 1)",
     "vtq.release('q', (SELECT array_agg(msg_id) FROM held), (SELECT array_agg(read_ct) FROM held))",
     "vtq.sweep('q')",

@@ -47,16 +47,3 @@ async fn worker_behind_a_pooler_has_its_whole_lease() {
 
     assert_eq!(presence(&s).await, (None, 3610));
 }
-
-#[tokio::test]
-async fn presence_that_release_0_5_0_records_still_counts() {
-    let s = with_running_job().await;
-    let own: i32 = s.value("SELECT pg_backend_pid()").await;
-
-    for (pid, expected) in [(own, (Some(true), 3610)), (ENDED, (Some(false), 120))] {
-        s.run(&format!("UPDATE vtq._worker SET poll_interval = '3490 s', pid = {pid}")).await;
-        s.run(&format!("SELECT vtq.report_progress('q', 1, 1, note => 'session={pid}')")).await;
-
-        assert_eq!(presence(&s).await, expected);
-    }
-}

@@ -115,23 +115,3 @@ async fn open_breaker_lets_no_message_through_in_place_of_a_waiting_suspect() {
     assert_eq!(s.values::<i32>(&overdue("{}")).await, [3]);
     assert!(s.values::<i32>(&overdue(BOTH)).await.is_empty());
 }
-
-#[tokio::test]
-async fn workers_of_release_0_6_0_pass_their_terms_in_settings() {
-    let terms = |skipped| format!("vtq._limit_suspects(7, '{skipped}', true)");
-    for function in ["read", "quick_claim"] {
-        let s = after_losses("{}", 3, 2).await;
-        let read = |skipped| {
-            format!(
-                r#"SELECT msg_id FROM vtq."_q.{function}"('1 hour', 10, '{{}}', '{{}}', {})"#,
-                terms(skipped)
-            )
-        };
-        let overdue = |skipped| format!("SELECT overdue_ct FROM vtq._overdue('q', '0', {})", terms(skipped));
-
-        assert!(s.values::<i64>(&read(BOTH)).await.is_empty(), "{function}");
-        assert_eq!(s.values::<i64>(&read("{}")).await, [1], "{function}");
-        assert!(s.values::<i32>(&overdue(BOTH)).await.is_empty());
-        assert_eq!(s.values::<i32>(&overdue("{}")).await, [2]);
-    }
-}

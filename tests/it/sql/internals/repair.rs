@@ -9,7 +9,11 @@ async fn repair_frees_a_name_that_an_earlier_release_took_from_another_queue() {
     let s = Session::with_queue("{}").await;
     s.run(r#"ALTER INDEX vtq."_q.removed_pkey" RENAME TO _q_removed_pkey"#).await;
 
-    assert_eq!(s.values::<String>("SELECT vtq._repair(true)").await, Vec::<String>::new());
+    assert_eq!(
+        s.values::<String>("SELECT vtq._rebuild_queue('q') UNION ALL SELECT vtq._repair_queue('q', true)")
+            .await,
+        Vec::<String>::new()
+    );
 
     assert!(s.value::<bool>("SELECT vtq.create_queue('q_removed')").await);
 }
@@ -19,7 +23,7 @@ async fn repair_creates_no_partitions_for_a_queue_without_an_archive() {
     let s = Session::new().await;
     s.run(r#"SELECT vtq.create_queue('q', '{"on_ack": "delete"}')"#).await;
 
-    assert_eq!(s.values::<String>("SELECT vtq._repair(false)").await, Vec::<String>::new());
+    assert_eq!(s.values::<String>("SELECT vtq._repair_queue('q', false)").await, Vec::<String>::new());
 
     assert_eq!(s.count("pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass").await, 0);
 }
@@ -91,8 +95,8 @@ async fn recreated_parts_belong_to_the_owner_of_their_queue() {
     let owner = Role::create(&s, "owner").await;
     let name = owner.name();
     s.run(&format!(
-        r#"ALTER TABLE vtq.q_dlq OWNER TO {name}; ALTER FUNCTION vtq."_q.read" OWNER TO {name};
-        DROP TABLE vtq._q_removed; DROP FUNCTION vtq."_q.ack""#
+        r#"ALTER TABLE vtq.q_dlq OWNER TO {name}; ALTER FUNCTION vtq."_q.ack" OWNER TO {name};
+        DROP TABLE vtq._q_removed; DROP FUNCTION vtq."_q.claim""#
     ))
     .await;
 
@@ -103,7 +107,7 @@ async fn recreated_parts_belong_to_the_owner_of_their_queue() {
         name
     );
     assert_eq!(
-        s.value::<String>("SELECT proowner::regrole::text FROM pg_proc WHERE proname = '_q.ack'").await,
+        s.value::<String>("SELECT proowner::regrole::text FROM pg_proc WHERE proname = '_q.claim'").await,
         name
     );
     owner.drop(&s).await;
@@ -159,9 +163,9 @@ async fn a_function_that_was_renamed_with_a_suffix_is_recreated() {
 async fn a_function_that_was_dropped_after_the_snapshot_is_recreated() {
     let s = Session::with_queue("{}").await;
     s.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
-    s.another().await.run(r#"DROP FUNCTION vtq."_q.read""#).await;
+    s.another().await.run(r#"DROP FUNCTION vtq."_q.ack""#).await;
 
     s.run("SELECT vtq.create_queue('q'); COMMIT").await;
 
-    assert_eq!(s.count("pg_proc WHERE proname = '_q.read'").await, 1);
+    assert_eq!(s.count("pg_proc WHERE proname = '_q.ack'").await, 1);
 }

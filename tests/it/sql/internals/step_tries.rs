@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::sql::promises::steps::{TWO_CHILDREN, complete, parent, resume, running};
-use crate::sql::promises::steps_after_failure::{fail, request, settle, undo};
+use crate::sql::promises::steps_after_failure::{fail, request, undo};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
@@ -153,21 +153,6 @@ async fn result_of_a_child_stays_when_another_message_gets_its_id() {
 
         assert_eq!(resume(&s, "q").await["labels"], json!([10, 20]), "{stranger}");
     }
-}
-
-#[tokio::test]
-async fn job_that_an_old_worker_cannot_read_waits_for_a_new_one() {
-    let s = running("").await;
-    fail(&s, "crm").await;
-    let message = r#"step "crm" has the kind failure, so it cannot be used as the kind checkpoint"#;
-
-    settle(&s, json!({"outcome": "permanent", "error": {"class": "InvalidStep", "message": message}})).await;
-
-    assert_eq!(s.value::<i32>("SELECT read_ct - refunded_ct FROM vtq.q").await, 0);
-    assert_eq!(findings(&s).await, ["step.old_worker"]);
-    s.run("SELECT vtq.run_now('q', 1); SELECT vtq.suspend('q', msg_id, read_ct, 'go') FROM vtq.read('q')")
-        .await;
-    assert_eq!(findings(&s).await, [""; 0]);
 }
 
 #[tokio::test]

@@ -109,11 +109,7 @@ const DAMAGE: &[(&str, &str, &str)] = &[
         "sequence.behind",
         "error sequence vtq._q_seq: the next message gets ID 1",
     ),
-    (
-        r#"ALTER FUNCTION vtq."_q.read" SECURITY DEFINER"#,
-        "function.altered",
-        r#"error function vtq."_q.read""#,
-    ),
+    (r#"ALTER FUNCTION vtq."_q.ack" SECURITY DEFINER"#, "function.altered", r#"error function vtq."_q.ack""#),
     (
         r#"ALTER FUNCTION vtq."_q.send" SET search_path = public"#,
         "function.altered",

@@ -169,6 +169,6 @@ async fn restricted_worker_is_compared_unless_the_declarations_of_another_are_un
     let _worker = site.run_at(&url, &version(1)).await;
 
     assert_eq!(site.differing_later().await, ["schedule sync"]);
-    site.sql("SELECT vtq._worker_heartbeat('old', 'host', 1, '0.5.0', '{other}', '0', 0)").await;
+    site.sql("SELECT vtq._worker_heartbeat('undeclared', 'host', 1, '0.7.0', '{q}', '0', 0)").await;
     assert_eq!(site.differing_later().await, [""; 0]);
 }

@@ -41,7 +41,6 @@ pub fn select_kind<'a>(
 }
 
 fn unknown(message: &Message, kind: Option<&str>) -> Outcome {
-    // A schema before 0.5.0 identifies the delivery by the common beginning of these reasons.
     let reason = match kind {
         Some(kind) => format!("this worker has no handler for the kind `{kind}`"),
         None => "this worker has no handler for messages without a kind".to_owned(),
