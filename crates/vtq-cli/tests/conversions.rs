@@ -30,7 +30,8 @@ async fn suggested_command_sends_the_rejected_file() {
         ORDERS.lines().map(|line| format!("\"{}\"\r\n", line.replace('"', "\"\""))).collect();
     let latin =
         |text: &str| text.chars().map(|one| u8::try_from(u32::from(one)).unwrap()).collect::<Vec<u8>>();
-    let utf32 = |text: &str| text.chars().flat_map(|one| u32::from(one).to_le_bytes()).collect();
+    let utf32: Vec<u8> =
+        format!("\u{FEFF}{ORDERS}").chars().flat_map(|one| u32::from(one).to_le_bytes()).collect();
     let rows = serde_json::json!([{"id": "7", "name": "Ada, \"A\""}, {"id": "8", "name": "Zoë"}]);
     for (bytes, expected) in [
         (doubled.into_bytes(), Value::from(orders())),
@@ -39,7 +40,8 @@ async fn suggested_command_sends_the_rejected_file() {
         ("\u{FEFF}id,name\r\n7,\"Ada, \"\"A\"\"\"\r\n8,Zoë\r\n".into(), rows.clone()),
         ("id;name\n7;\"Ada, \"\"A\"\"\"\n8;Zoë\n".into(), rows.clone()),
         (utf16("\u{FEFF}id\tname\r\n7\t\"Ada, \"\"A\"\"\"\r\n8\tZoë\r\n", u16::to_le_bytes), rows.clone()),
-        (utf32(&format!("\u{FEFF}{ORDERS}")), Value::from(orders())),
+        (gzip(&utf32), Value::from(orders())),
+        (utf32, Value::from(orders())),
         (gzip(b"id,name\n7,Ada\n"), serde_json::json!([{"id": "7", "name": "Ada"}])),
         (latin("{\"name\": \"Zoë\"}\n"), serde_json::json!([{"name": "Zoë"}])),
     ] {

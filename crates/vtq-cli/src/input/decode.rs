@@ -17,7 +17,7 @@ const UNREADABLE: u8 = 0xFF;
 /// A file's text, or its unsupported format.
 pub(super) enum Opened {
     Text { text: Box<dyn Read + Send>, encoding: &'static Encoding, is_gzipped: bool },
-    Unsupported(&'static Unsupported),
+    Unsupported { unsupported: &'static Unsupported, is_gzipped: bool },
 }
 
 /// Detects the format and decodes the input as text.
@@ -29,7 +29,9 @@ pub(super) fn open(input: impl Read + Send + 'static) -> io::Result<Opened> {
         let whole = Cursor::new(head).chain(input);
         let encoding = match kind {
             Kind::Text(encoding) => encoding,
-            Kind::Unsupported(unsupported) => return Ok(Opened::Unsupported(unsupported)),
+            Kind::Unsupported(unsupported) => {
+                return Ok(Opened::Unsupported { unsupported, is_gzipped: layer > 0 });
+            }
             Kind::Gzip => {
                 input = Box::new(MultiGzDecoder::new(BufReader::new(whole)));
                 continue;

@@ -21,7 +21,7 @@ pub(crate) fn value(path: &Path) -> anyhow::Result<Value> {
     };
     let (text, encoding) = match decode::open(input).with_context(|| format!("cannot read {name}"))? {
         Opened::Text { text, encoding, .. } => (text, encoding.name()),
-        Opened::Unsupported(unsupported) => bail!("{name} is {}, and not JSON", unsupported.what),
+        Opened::Unsupported { unsupported, .. } => bail!("{name} is {}, and not JSON", unsupported.what),
     };
     let bytes = whole::read(text, whole::PAYLOAD_MIB).with_context(|| format!("cannot read {name}"))?;
     let Ok(text) = std::str::from_utf8(&bytes) else { bail!("{name} is not {encoding}") };

@@ -112,7 +112,8 @@ impl Reader {
                 (source.encoding, source.is_gzipped) = (encoding, is_gzipped);
                 text
             }
-            Opened::Unsupported(unsupported) => {
+            Opened::Unsupported { unsupported, is_gzipped } => {
+                source.is_gzipped = is_gzipped;
                 return Err(Stop::Bad(format!("it is {}", source.describe(unsupported))));
             }
         };

@@ -31,8 +31,9 @@ macro_rules! unsupported {
 }
 
 /// Describes text that contains a zero byte.
-pub(super) const BINARY: &str = "binary data, or UTF-16 without a byte order mark at its start";
+pub(super) const BINARY: &str = "binary data, UTF-32, or UTF-16 without a byte order mark at its start";
 
+const WORKBOOK: &Unsupported = unsupported!("an Excel or LibreOffice document: save it as CSV first");
 const UTF_32: &Unsupported = unsupported!("encoded in UTF-32", "iconv -f UTF-32 -t UTF-8");
 
 /// The magic bytes of the formats that `infer` does not know.
@@ -71,15 +72,24 @@ fn of_binary(head: &[u8]) -> Option<Kind> {
         ("lz4", _) => unsupported!("compressed with lz4", "lz4 -dc FILE"),
         ("Z", _) => unsupported!("compressed with compress", "gzip -dc FILE"),
         ("7z", _) => unsupported!("a 7z archive", "7z x -so FILE"),
+        ("zip", _) if is_workbook(head) => WORKBOOK,
         ("zip", _) => unsupported!("a zip archive", "unzip -p FILE"),
         ("tar", _) => unsupported!("a tar archive", "tar -xOf FILE"),
         ("sqlite", _) => unsupported!("an SQLite database"),
         ("pdf", _) => unsupported!("a PDF"),
         ("elf", _) => unsupported!("an executable"),
-        (_, MatcherType::Doc) => unsupported!("an Excel or LibreOffice document: save it as CSV first"),
+        (_, MatcherType::Doc) => WORKBOOK,
         (_, MatcherType::Image) => unsupported!("an image"),
         _ => return None,
     }))
+}
+
+/// Tests the name of a zip archive's first entry. `infer` knows only some of the orders in which programs write the entries.
+fn is_workbook(zip: &[u8]) -> bool {
+    let name = zip.get(30..).unwrap_or_default();
+    ["[Content_Types].xml", "_rels/", "docProps/", "xl/"]
+        .iter()
+        .any(|start| name.starts_with(start.as_bytes()))
 }
 
 /// Guesses the format of a line that is not JSON. `next` is the following line, and may be empty.

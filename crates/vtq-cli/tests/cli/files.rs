@@ -124,9 +124,19 @@ async fn file_in_another_format_is_identified() {
         (b"BZh91AY&SY\x03", "it is compressed with bzip2"),
         (b"\xFD7zXZ\0\0", "it is compressed with xz"),
         (b"PK\x03\x04\x14\0", "it is a zip archive"),
+        (
+            &[&b"PK\x03\x04"[..], &[0; 26], b"[Content_Types].xml"].concat(),
+            "it is an Excel or LibreOffice document",
+        ),
         (b"\x89PNG\r\n\x1A\n", "it is an image"),
-        (&utf16(ORDERS, u16::to_le_bytes), "line 1 is binary data, or UTF-16 without a byte order mark"),
-        (&utf16(ORDERS, u16::to_be_bytes), "line 1 is binary data, or UTF-16 without a byte order mark"),
+        (
+            &utf16(ORDERS, u16::to_le_bytes),
+            "line 1 is binary data, UTF-32, or UTF-16 without a byte order mark",
+        ),
+        (
+            &utf16(ORDERS, u16::to_be_bytes),
+            "line 1 is binary data, UTF-32, or UTF-16 without a byte order mark",
+        ),
         (b"<!DOCTYPE html>\n<title>Log in</title>", "line 1 is not JSON but an HTML page"),
         (b"<?xml version=\"1.0\"?>", "line 1 is not JSON but XML"),
         (b"orders:\n  - order: 7\n", "line 1 is not JSON but YAML"),

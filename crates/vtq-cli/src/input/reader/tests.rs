@@ -92,11 +92,14 @@ fn invalid_message_is_reported_with_its_position_and_error() {
         (b"[1, 2,]", "line 1 is not JSON: an array element is missing at column 7"),
         (b"\xFF\xFE1\0\n\0\x22\0\0\xD8\x22\0", "line 2 is not UTF-16LE: incomplete character at column 2"),
         (b"\xFE\xFF\x001\0\n\0{\0}x", "line 2 is not UTF-16BE: incomplete character at column 3"),
-        (b"1\0\n\0", "line 1 is not JSON but binary data, or UTF-16 without a byte order mark at its start"),
+        (
+            b"1\0\n\0",
+            "line 1 is not JSON but binary data, UTF-32, or UTF-16 without a byte order mark at its start",
+        ),
         (b"\xFF\xFE\0\x001\0\0\0", "it is encoded in UTF-32: `iconv -f UTF-32 -t UTF-8 | vtq send orders`"),
         (
             b"7\n\x01\xFF\0",
-            "line 2 is binary data, or UTF-16 without a byte order mark at its start: \
+            "line 2 is binary data, UTF-32, or UTF-16 without a byte order mark at its start: \
              byte 0xFF at column 2 is not a valid character",
         ),
         (b"{\"a\": 1,}", "line 1 is not JSON: trailing comma at column 9"),
