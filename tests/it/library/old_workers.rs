@@ -29,7 +29,7 @@ async fn migrate_names_an_older_worker_and_changes_nothing_until_it_stops() {
 
         assert_eq!(error.kind(), ErrorKind::Refused);
         assert!(
-            error.to_string().contains("older ones are running: web-1:42:a (vtq 0.6.0). Stop them"),
+            error.to_string().contains("older than 0.7.0 are running: web-1:42:a (vtq 0.6.0). Stop them"),
             "{error}"
         );
         assert_eq!(s.value::<String>(RECORD).await, before);

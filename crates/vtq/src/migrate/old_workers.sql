@@ -15,7 +15,7 @@ BEGIN
         AND w.heartbeat_at > clock_timestamp() - interval '2 min'
             - coalesce(CASE WHEN w.in_flight = 0 THEN (to_jsonb(w) ->> 'poll_interval')::interval END, '0');
     IF worker_ct > 0 THEN
-        RAISE 'vtq {version} supports workers of {oldest} or later, but older ones are running: %. %',
+        RAISE 'cannot upgrade to {version} while workers older than {oldest} are running: %. %',
             names || CASE WHEN worker_ct > 10 THEN format(' and %s more', worker_ct - 10) ELSE '' END,
             'Stop them, or upgrade to {oldest} first. A killed worker counts as running for 2 minutes, plus its poll interval'
             USING ERRCODE = 'VT005';
