@@ -9,7 +9,7 @@ use vtq::admin::{Purpose, SchemaState};
 use vtq::{QueueOptions, Vtq};
 use vtq_tests::wait_until;
 
-use super::dumps::{FORMAT_3, RELEASE_0_2_0, restore};
+use super::dumps::{FORMAT_3, FORMAT_12, RELEASE_0_2_0, restore};
 use super::online::{LIMIT, restored, state};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
@@ -172,9 +172,9 @@ async fn upgrade_that_stops_between_two_queues_works_and_is_continued() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_that_waited_for_a_migration_see_its_changes() {
-    let s = restored(RELEASE_0_2_0).await;
+    let s = restored(FORMAT_12).await;
     let role = Role::create(&s, "worker").await;
-    let keeper = gate(&s, "^vtq._batch_success$").await;
+    let keeper = gate(&s, "^vtq._lane_floor$").await;
     let connect = async || Vtq::connect(s.url()).await.unwrap();
     let (first, second, granter) = (connect().await, connect().await, connect().await);
     let queue = granter.queue("orders").unwrap();

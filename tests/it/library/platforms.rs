@@ -9,7 +9,6 @@ use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const INSTALL_PAGE: &str = include_str!("../../../docs/manual/installation.md");
-const RUST_GUIDE: &str = include_str!("../../../docs/manual/rust.md");
 
 /// Returns the path and the text of every source file of these crates.
 pub(super) fn sources(crates: &[&str]) -> Vec<(PathBuf, String)> {
@@ -78,13 +77,11 @@ fn documented_rust_versions_are_those_that_the_dependencies_need() {
         format!("1.{}", minors.max().unwrap())
     };
 
-    let default = needed("-p vtq-cli -p vtq --features vtq/sqlx-0_8,vtq/opentelemetry-0_33");
-    let with_sqlx = needed("-p vtq --features sqlx-0_9");
+    let features = "vtq/sqlx-0_8,vtq/sqlx-0_9,vtq/opentelemetry-0_33";
 
-    let statement = format!("Rust {default} or newer");
+    let statement = format!("Rust {} or newer", needed(&format!("-p vtq-cli -p vtq --features {features}")));
+
     assert!(INSTALL_PAGE.contains(&statement), "docs/manual/installation.md must state: {statement}");
-    let statement = format!("needs Rust {with_sqlx}");
-    assert!(RUST_GUIDE.contains(&statement), "docs/manual/rust.md must state that sqlx-0_9 {statement}");
 }
 
 /// Returns the features of the crates that an application gets, as `crate/feature`.

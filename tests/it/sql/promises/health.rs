@@ -34,7 +34,7 @@ async fn a_backlog_has_no_worker_until_one_runs_and_again_after_it_is_gone() {
     assert_eq!(health, json!({"state": "no_worker", "worker_ct": 0, "has_since": true}));
 
     // An idle worker with a long poll interval sends no heartbeat between two polls.
-    s.run("UPDATE vtq._worker SET poll_interval = '1 h'").await;
+    s.run("UPDATE vtq._worker SET version = '0.8.0', poll_interval = '1 h'").await;
     assert_eq!(state(&s).await, "healthy");
 }
 

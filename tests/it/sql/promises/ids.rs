@@ -61,11 +61,10 @@ async fn work_grant_is_enough_to_assign_a_new_id() {
 
 #[tokio::test]
 async fn create_queue_and_maintain_advance_the_id_sequence() {
-    for mends in ["create_queue", "maintain", "_repair"] {
+    for mends in ["create_queue('q')", "maintain('q')", "_repair_queue('q', false)"] {
         let s = cut_over("{}").await;
-        let argument = if mends == "_repair" { "false" } else { "'q'" };
 
-        s.run(&format!("SELECT vtq.{mends}({argument})")).await;
+        s.run(&format!("SELECT vtq.{mends}")).await;
 
         assert_eq!(s.value::<i64>("SELECT vtq.send('q', '1')").await, 4, "{mends}");
     }

@@ -1,7 +1,5 @@
 //! Findings about work that stands still although no message is ready and no attempt fails.
 
-use vtq::worker::{Outcome, select_kind};
-
 use super::Site;
 
 /// Makes the messages three hours old, including their positions in their lanes.
@@ -153,13 +151,8 @@ async fn queue_is_unhealthy_while_postponed_suspects_wait() {
 async fn kind_without_a_handler_is_a_warning_once_no_deployment_explains_it() {
     let site = Site::new("{}").await;
     site.sql(r#"SELECT vtq.send('q', '1', '{"vtq_kind": "reset"}')"#).await;
-    let queue = vtq::Vtq::connect(&site.url).await.unwrap().queue("q").unwrap();
-    let message = queue.read(&vtq::ReadOptions::new()).await.unwrap().remove(0);
-    // The reason is the one that workers store.
-    let Err(Outcome::Deferred { reason, .. }) = select_kind(&message, [Some("other")].into_iter()) else {
-        panic!("the message must be deferred");
-    };
-    site.admin.execute("SELECT vtq.defer('q', 1, 1, '1 h', $1)", &[&reason]).await.unwrap();
+    let deferral = r#"[{"msg_id": 1, "read_ct": 1, "verb": "defer", "wait": 3600, "lacks_handler": true}]"#;
+    site.sql(&format!("SELECT vtq.read('q'); SELECT vtq._fail_many('q', '{deferral}', false, NULL)")).await;
     site.until("SELECT wait_reason = 'unknown_kind' FROM vtq.wait_reasons('q', '{1}')").await;
     site.until(IS_HEALTHY).await;
 
