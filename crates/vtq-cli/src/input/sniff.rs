@@ -48,7 +48,7 @@ const SIGNATURES: &[(&[u8], &Unsupported)] = &[
 
 /// Detects the format of a file from its first bytes. Text without a byte order mark is UTF-8.
 pub(super) fn of(head: &[u8]) -> Kind {
-    // The byte order mark of UTF-32 begins with that of UTF-16, so it is tested first.
+    // UTF-32's byte order mark begins with UTF-16's, so it is tested first.
     if let Some((_, unsupported)) = SIGNATURES.iter().find(|(magic, _)| head.starts_with(magic)) {
         return Kind::Unsupported(unsupported);
     }
