@@ -80,8 +80,8 @@ COMMENT ON FUNCTION vtq.inline_read(jsonb, boolean)
 
 -- vtq.inline_settle: records the outcome of a job that vtq.inline_read has returned.
 --   job      its frame, or at least its keys queue, msg_id, read_ct, wants_result and timeout
---   result   a result frame. With "timed_out": true, the attempt has exceeded its timeout. Sleeps, and the
---            backoffs of steps, are skipped
+--   result   a result frame. With "timed_out": true, the attempt has exceeded its timeout, and overrides_timeout
+--            decides as it does in a worker. Sleeps, and the backoffs of steps, are skipped
 --   returns  {"outcome", "error"}, as in an outcome frame
 --   writes   as vtq.ack, vtq.fail, vtq.defer, vtq.suspend and vtq.dead_letter
 --   raises   VT001, VT004, 22023
@@ -97,12 +97,14 @@ DECLARE
     requested text := result ->> 'outcome';
     error jsonb := nullif(result -> 'error', 'null');
     wait interval := vtq._interval(coalesce(result ->> 'retry_after', result ->> 'delay')::numeric);
+    is_timed_out boolean := result @> '{"timed_out": true}'
+        AND NOT (result @> '{"overrides_timeout": true}' AND requested IN ('done', 'defer', 'suspend'));
     outcome text;
 BEGIN
     IF wait > interval '36500 days' THEN
         wait := interval '36500 days';
     END IF;
-    IF result -> 'timed_out' = 'true' THEN
+    IF is_timed_out THEN
         requested := 'retry';
         wait := NULL;
         error := jsonb_build_object(
@@ -110,9 +112,7 @@ BEGIN
             'message', 'the attempt exceeded its timeout of ' || vtq._span(vtq._interval((job ->> 'timeout')::numeric))
         );
     END IF;
-    IF requested IN ('retry', 'defer', 'permanent') AND jsonb_typeof(result -> 'reopen') = 'array'
-        AND result -> 'timed_out' IS DISTINCT FROM 'true'
-    THEN
+    IF requested IN ('retry', 'defer', 'permanent') AND jsonb_typeof(result -> 'reopen') = 'array' AND NOT is_timed_out THEN
         PERFORM vtq._reopen_steps(
             vtq._current_name(queue), id, lease, NULL, ARRAY(SELECT jsonb_array_elements_text(result -> 'reopen')),
             requested = 'permanent'

@@ -120,7 +120,7 @@ impl Pipe {
         let answer = tokio::select! {
             biased;
             answer = process.ask(request) => answer,
-            cause = context.until_cancelled() => return Next::Return(self.cancel(process, cause, context).await),
+            cause = context.until_cancel_cause() => return Next::Return(self.cancel(process, cause, context).await),
         };
         if process.has_hidden_output() && !self.has_warned_of_stray_output.swap(true, Ordering::Relaxed) {
             let text = "a --pipe process wrote a non-reply line to standard output; write logs to standard error, or use --output show";
@@ -150,7 +150,6 @@ impl Pipe {
         let Some(result) = reply.and_then(|reply| self.result_of(&reply, context).ok()) else {
             return RunResult::cancelled(cause, &process.stop().await);
         };
-        context.override_timeout();
         // The process may ignore the signal for its whole grace period, after which the outcome would be too late.
         self.pool.put_back(process).await;
         result

@@ -23,10 +23,11 @@ pub(crate) const STUCK_WAIT: Duration = Duration::from_secs(300);
 pub enum CancelCause {
     /// The message was redelivered or cancelled, so this attempt can no longer complete it.
     LeaseLost,
-    /// The attempt exceeded its timeout. It is recorded as timed out, regardless of the handler's result.
+    /// The attempt exceeded its timeout. It fails as timed out, unless the handler succeeds or defers its job without
+    /// having seen this cause.
     TimedOut,
-    /// The worker is stopping, and the drain timeout has expired. The message is released if the handler returns an error
-    /// or is dropped. If it returns `Ok`, the job is completed.
+    /// The worker is stopping, and the drain timeout has expired. The message is released, unless the handler defers its
+    /// job, or succeeds without having seen this cause.
     Shutdown,
     /// An operator has interrupted the attempt. The message is released when the handler has stopped, regardless of its result.
     Interrupted,

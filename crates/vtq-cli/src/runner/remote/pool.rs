@@ -102,7 +102,7 @@ impl Pool {
             Some(prepared) => prepared,
             None => {
                 return context
-                    .cancelled()
+                    .cancel_cause()
                     .map_or_else(|| released("no extra handler process has started"), cancelled);
             }
         };
@@ -147,7 +147,7 @@ impl Pool {
         };
         tokio::select! {
             prepared = isolated => prepared,
-            _ = context.until_cancelled() => None,
+            _ = context.until_cancel_cause() => None,
             () = self.remote.0.shutdown.begun() => None,
         }
     }
@@ -216,7 +216,7 @@ impl Pool {
             // Some supervisors signal every process of a service.
             Reply::Lost(End::Crashed(crash), _)
                 if crash.may_be_stopped
-                    && context.cancelled().is_none()
+                    && context.cancel_cause().is_none()
                     && shutdown.begins_soon(context).await =>
             {
                 shutdown.release()
@@ -230,10 +230,10 @@ impl Pool {
                 lost(end, Some(Blame::Suspect), context)
             }
             Reply::NotStarted(_) => {
-                context.cancelled().map_or_else(|| released("its handler process has ended"), cancelled)
+                context.cancel_cause().map_or_else(|| released("its handler process has ended"), cancelled)
             }
             Reply::Returned => released("no slot became free in time"),
-            Reply::Stuck => cancelled(context.cancelled().unwrap_or(CancelCause::TimedOut)),
+            Reply::Stuck => cancelled(context.cancel_cause().unwrap_or(CancelCause::TimedOut)),
         };
         if !run.is_reported && matches!(ended.outcome, Outcome::Failed(_)) {
             self.remote.report_outcome(attempt, context, None).await;
@@ -256,7 +256,7 @@ impl Pool {
         let reply = tokio::select! {
             biased;
             reply = &mut *reply => reply,
-            cause = context.until_cancelled() => {
+            cause = context.until_cancel_cause() => {
                 self.remote.with(*process, |one| one.cancel(*id, cause));
                 // The outcome of a stuck handler is recorded while it still runs.
                 run.is_reported = true;
@@ -292,15 +292,13 @@ impl Pool {
                 RunResult::failed("InvalidResult", Failure::new(why).class("InvalidResult"))
             })
         });
-        if context.cancelled() == Some(CancelCause::TimedOut)
-            && matches!(ended.outcome, Outcome::Done | Outcome::Deferred { .. })
-            && overrides_timeout(line)
-        {
-            context.override_timeout();
+        let cause = context.cancel_cause();
+        if cause.is_some() && !overrides_timeout(line) {
+            context.set_cancellation_seen();
         }
         if let Outcome::Failed(failure) = &mut ended.outcome {
             *failure = steps::with_step(failure.clone(), line);
-            if let Some(cause) = context.cancelled() {
+            if let Some(cause) = cause {
                 ended = RunResult::cancelled(cause, &reply::error_text(line));
             } else if !failure.is_permanent()
                 && link.was_stopped(run.sent.id, &self.remote.0.shutdown, context).await
@@ -310,10 +308,7 @@ impl Pool {
         } else if matches!(ended.outcome, Outcome::Deferred { .. }) {
             steps::note_deferral(line, context);
             reply::set_caught(line, context);
-        } else if matches!(ended.outcome, Outcome::Done)
-            && context.cancelled().is_none()
-            && !wants_outcome(line)
-        {
+        } else if matches!(ended.outcome, Outcome::Done) && cause.is_none() && !wants_outcome(line) {
             return ended;
         }
         if !run.is_reported {
@@ -362,11 +357,12 @@ fn wants_outcome(line: &[u8]) -> bool {
     struct Frame {
         wants_outcome: bool,
     }
-    // Most results are shorter than any frame with this key.
-    line.len() > r#"{"type":"result","id":1,"outcome":"done","wants_outcome":true}"#.len()
+    // Few results have this key, and a search costs less than parsing.
+    str::from_utf8(line).is_ok_and(|text| text.contains("wants_outcome"))
         && serde_json::from_slice(line).is_ok_and(|Frame { wants_outcome }| wants_outcome)
 }
 
+/// Returns whether a result frame says that its handler has not seen a cancellation.
 fn overrides_timeout(line: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Frame {
@@ -377,7 +373,7 @@ fn overrides_timeout(line: &[u8]) -> bool {
 
 /// Returns the result of a job whose process has ended.
 fn lost(end: End, blame: Option<Blame>, context: &Context) -> RunResult {
-    if let Some(cause) = context.cancelled().filter(|cause| *cause != CancelCause::TimedOut) {
+    if let Some(cause) = context.cancel_cause().filter(|cause| *cause != CancelCause::TimedOut) {
         return cancelled(cause);
     }
     context.set_blame(blame);

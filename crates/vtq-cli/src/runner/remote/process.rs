@@ -533,7 +533,7 @@ impl Process {
         self.calls
             .values()
             .filter_map(InFlight::job)
-            .any(|job| job.cancelled() == Some(CancelCause::Shutdown))
+            .any(|job| job.cancel_cause() == Some(CancelCause::Shutdown))
     }
 
     /// Ends all calls, because the process has ended.
@@ -591,7 +591,7 @@ impl InFlight {
 
     fn awaits_outcome(&self, now: Instant) -> bool {
         let job =
-            self.job().filter(|job| !self.is_reported && job.cancelled() == Some(CancelCause::TimedOut));
+            self.job().filter(|job| !self.is_reported && job.cancel_cause() == Some(CancelCause::TimedOut));
         job.filter(|job| !job.needs_outcome())
             .and_then(Context::stuck_since)
             .is_some_and(|since| now < since + OUTCOME_WAIT)

@@ -130,12 +130,19 @@ where
     let (mut answers, batch): (Vec<_>, Vec<_>) =
         members.into_iter().map(|member| (member.answer, (member.message, member.context))).unzip();
     let expected = batch.len();
+    let attempts: Vec<_> = batch.iter().map(|(_, context)| context.record.clone()).collect();
     let ran = tokio::select! {
         biased;
         ran = panic::catch_async(async move { run(batch).await }) => ran,
         // The worker has dropped the handlers of all members.
         _ = join_all(answers.iter_mut().map(oneshot::Sender::closed)) => return,
     };
+    // A closure that has seen one cancellation may have stopped its work on every member.
+    if attempts.iter().any(|attempt| attempt.seen_cause().is_some()) {
+        for attempt in &attempts {
+            attempt.reveal_cause();
+        }
+    }
     let outcomes: Vec<Result<Outcome, Panic>> = match ran {
         Ok(outcomes) if outcomes.len() == expected => outcomes.into_iter().map(Ok).collect(),
         Ok(outcomes) => {

@@ -134,7 +134,7 @@ impl Context {
         }
     }
 
-    /// Returns an error if the attempt is cancelled. Call it with `?` between the parts of a long job.
+    /// Returns an error if the attempt is cancelled. Call it with `?` before each part of a long job.
     ///
     /// After a shutdown, the job then runs again without having used an attempt.
     ///
@@ -158,13 +158,14 @@ impl Context {
 
     /// Returns why the attempt was cancelled, or `None` if it was not.
     ///
-    /// Returning `Ok` at a shutdown completes the job. To stop unfinished work, use
-    /// [`check_cancelled`](Self::check_cancelled).
+    /// Once this has returned a cause, on any clone of the context, the handler's work counts as unfinished even if it
+    /// returns `Ok`. To finish the job despite that, acknowledge it in a [`transaction`](Self::transaction).
     pub fn cancelled(&self) -> Option<CancelCause> {
-        self.record.cause()
+        self.record.reveal_cause()
     }
 
-    /// Waits until the attempt is cancelled. Select on this future in handlers that wait for a long time.
+    /// Waits until the attempt is cancelled. Select on this future in handlers that wait for a long time. When it
+    /// completes, the handler's work counts as unfinished, as after [`cancelled`](Self::cancelled).
     ///
     /// # Examples
     /// The cause converts to the error of [`check_cancelled`](Self::check_cancelled):
@@ -178,7 +179,9 @@ impl Context {
     /// # }
     /// ```
     pub async fn until_cancelled(&self) -> CancelCause {
-        self.record.wait().await
+        let cause = self.record.wait().await;
+        self.record.reveal_cause();
+        cause
     }
 }
 

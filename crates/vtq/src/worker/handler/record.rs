@@ -67,8 +67,8 @@ pub(crate) struct Output {
     pub(crate) caught: Option<Failure>,
     /// Where a handler in another process was at its timeout.
     pub(crate) stack: Option<String>,
-    /// Whether the handler's outcome counts even after its timeout, or after the drain timeout.
-    pub(crate) overrides_timeout: bool,
+    /// Whether the handler has learned that its attempt is cancelled, and so may return with its work unfinished.
+    pub(crate) has_seen_cancellation: bool,
     /// `None` until the handler uses a step.
     pub(crate) steps: Option<Box<StepState>>,
     /// Whether the failures of steps are by default neither saved nor replayed.
@@ -183,6 +183,18 @@ impl AttemptRecord {
 
     pub(crate) fn cause(&self) -> Option<CancelCause> {
         self.state().cause
+    }
+
+    /// Returns the cause of the cancellation, and records that the handler has seen it.
+    pub(crate) fn reveal_cause(&self) -> Option<CancelCause> {
+        let cause = self.cause()?;
+        self.output().has_seen_cancellation = true;
+        Some(cause)
+    }
+
+    /// Returns the cause of the cancellation if the handler has seen it.
+    pub(crate) fn seen_cause(&self) -> Option<CancelCause> {
+        self.cause().filter(|_| self.output().has_seen_cancellation)
     }
 
     /// Completes when the attempt is next cancelled, stuck, settled or ended. Create the future before reading the state.

@@ -12,7 +12,7 @@ use crate::worker::attempt::Event;
 use crate::worker::ending::Ending;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::Outcome;
-use crate::worker::handler::record::Blame;
+use crate::worker::handler::record::{Blame, CancelCause};
 
 /// Whether a handler process could start a job now. The worker reads only while one could.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,9 +63,19 @@ impl Context {
         self.record.output().stack = Some(clean(stack));
     }
 
-    /// Lets the handler's outcome count, although its timeout or the drain timeout has passed.
-    pub fn override_timeout(&self) {
-        self.record.output().overrides_timeout = true;
+    /// Like [`cancelled`](Self::cancelled), but the handler has not seen the answer.
+    pub fn cancel_cause(&self) -> Option<CancelCause> {
+        self.record.cause()
+    }
+
+    /// Like [`until_cancelled`](Self::until_cancelled), but the handler has not seen the answer.
+    pub async fn until_cancel_cause(&self) -> CancelCause {
+        self.record.wait().await
+    }
+
+    /// Reports that the handler has seen its cancellation.
+    pub fn set_cancellation_seen(&self) {
+        self.record.reveal_cause();
     }
 
     /// Returns whether the worker has yet to decide the outcome.

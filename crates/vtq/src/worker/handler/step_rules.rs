@@ -247,6 +247,8 @@ impl Context {
         self.steps(|steps| steps.errors.fatal.clone()).map_or(Ok(()), Err)
     }
 
+    /// Returns whether no step may run any more. Each caller then gives the handler an error, so the handler has seen
+    /// its cancellation.
     fn is_interrupted(&self) -> bool {
         // A test context runs its steps even if it is cancelled.
         self.run.is_some() && self.cancelled().is_some() || self.steps(|steps| steps.errors.is_lease_lost)

@@ -20,6 +20,10 @@ impl Context {
         returned: Result<T, Failure>,
     ) -> Result<String, SaveError> {
         let value = returned.map_err(SaveError::Function)?;
+        // The function may have returned early, and the next delivery would skip the rest of its work.
+        if let Some(cause) = self.record.seen_cause() {
+            return Err(SaveError::Function(cause.into()));
+        }
         let text = self.storable(name, &value).map_err(|error| SaveError::Own(invalid(error.to_string())))?;
         decode::<T>(name, &text).map_err(SaveError::Own)?;
         Ok(text)

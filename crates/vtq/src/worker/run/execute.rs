@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tracing::Instrument;
 
-use crate::failure::clean;
+use crate::failure::{Failure, clean};
 use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::trace::RunSpan;
@@ -200,39 +200,52 @@ fn enter<T>(attempt: &AttemptRecord, call: impl FnOnce() -> T) -> Result<T, Pani
     result
 }
 
-/// Returns the outcome to record for an attempt.
+/// Returns the outcome to record for an attempt. This is the table "How an attempt ends" of the manual.
 fn outcome_of(shared: &Shared, returned: Returned, record: &AttemptRecord, state: &Attempt) -> Outcome {
-    let cause = state.cause;
-    if cause == Some(CancelCause::Interrupted) {
-        return Outcome::released("interrupted");
-    }
-    let cause = cause.filter(|_| !record.output().overrides_timeout);
-    if cause == Some(CancelCause::TimedOut) {
-        let mut failure = shared.timed_out(record, state.rules.timeout);
-        // The handler's error may show where it hung, so keep it as the detail.
-        let detail = match returned {
-            Returned::Outcome(Outcome::Failed(last)) => last.0.error.message.filter(|text| !text.is_empty()),
-            Returned::Panic(panic) => Some(clean(&panic.describe())),
-            _ => None,
-        };
-        failure.0.error.detail = detail.or(failure.0.error.detail.take());
-        return Outcome::Failed(failure);
-    }
     let returned = match returned {
         Returned::Outcome(outcome) => Returned::Outcome(outcome.resolve_deferral()),
         other => other,
     };
-    match returned {
-        // The handler stopped because of the shutdown, so its error is not a failure of the message.
-        Returned::Outcome(Outcome::Failed(_)) | Returned::Dropped if cause == Some(CancelCause::Shutdown) => {
-            shared.cut_off()
+    // A handler that knows of its cancellation may have returned with its work unfinished.
+    let has_finished = || state.is_acknowledged || !record.output().has_seen_cancellation;
+    match (state.cause, returned) {
+        (Some(CancelCause::Interrupted), _) => Outcome::released("interrupted"),
+        (Some(_), Returned::Outcome(chosen @ (Outcome::Done | Outcome::Deferred { .. })))
+            if has_finished() =>
+        {
+            chosen
         }
-        Returned::Outcome(Outcome::Failed(failure)) => {
+        (Some(CancelCause::TimedOut), returned) => {
+            Outcome::Failed(timed_out(shared, returned, record, state.rules.timeout))
+        }
+        // The shutdown may have caused an error or a panic, so neither is a failure of the message.
+        (
+            Some(CancelCause::Shutdown),
+            Returned::Outcome(Outcome::Done | Outcome::Failed(_)) | Returned::Panic(_) | Returned::Dropped,
+        ) => shared.cut_off(),
+        (_, Returned::Outcome(Outcome::Failed(failure))) => {
             Outcome::Failed(failure.with_worker(&shared.worker_id))
         }
-        Returned::Outcome(outcome) => outcome,
-        Returned::Panic(panic) => Outcome::Failed(panic.into_failure().with_worker(&shared.worker_id)),
+        (_, Returned::Outcome(outcome)) => outcome,
+        (_, Returned::Panic(panic)) => Outcome::Failed(panic.into_failure().with_worker(&shared.worker_id)),
         // The lease is lost, so whatever is recorded will be stale. Any `CancelCause` added in future ends up here too.
-        Returned::Dropped => Outcome::released("cancelled"),
+        (_, Returned::Dropped) => Outcome::released("cancelled"),
     }
+}
+
+/// Returns the failure for a timeout. The handler's error may show where it hung, so it becomes the detail.
+fn timed_out(
+    shared: &Shared,
+    returned: Returned,
+    record: &AttemptRecord,
+    timeout: Option<Duration>,
+) -> Failure {
+    let mut failure = shared.timed_out(record, timeout);
+    let detail = match returned {
+        Returned::Outcome(Outcome::Failed(last)) => last.0.error.message.filter(|text| !text.is_empty()),
+        Returned::Panic(panic) => Some(clean(&panic.describe())),
+        _ => None,
+    };
+    failure.0.error.detail = detail.or(failure.0.error.detail.take());
+    failure
 }
