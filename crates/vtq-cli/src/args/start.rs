@@ -206,12 +206,12 @@ pub(crate) struct StartArgs {
     pub(crate) heartbeat: Option<Duration>,
 
     /// How long to wait for running handlers at shutdown
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30s")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "20s")]
     #[arg(help_heading = "Leases and shutdown", hide_short_help = true, overrides_with = "drain_timeout")]
     pub(crate) drain_timeout: Duration,
 
     /// How long a cancelled handler may continue. A command gets SIGKILL this long after SIGTERM
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10s")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
     #[arg(help_heading = "Leases and shutdown", hide_short_help = true, overrides_with = "grace")]
     pub(crate) grace: Duration,
 

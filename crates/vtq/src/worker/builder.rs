@@ -174,8 +174,8 @@ impl Default for Settings {
         Self {
             visibility_timeout: None,
             renew_interval: None,
-            drain_timeout: Duration::from_secs(30),
-            grace: Duration::from_secs(10),
+            drain_timeout: Duration::from_secs(20),
+            grace: Duration::from_secs(5),
             readiness: None,
             declared: Arc::default(),
             slowest_poll: None,
@@ -259,13 +259,13 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets how long the worker waits for running handlers at shutdown. Default: 30 s.
+    /// Sets how long the worker waits for running handlers at shutdown. Default: 20 s.
     pub fn drain_timeout(mut self, limit: Duration) -> Self {
         self.settings.drain_timeout = limit.min(LONGEST);
         self
     }
 
-    /// Sets how long a cancelled handler may take to return before its future is dropped. Default: 10 s.
+    /// Sets how long a cancelled handler may take to return before its future is dropped. Default: 5 s.
     ///
     /// A handler that blocks its thread beyond its timeout and this period is [stuck](WorkerEvent::HandlerStuck).
     pub fn grace(mut self, limit: Duration) -> Self {
