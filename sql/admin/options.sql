@@ -91,7 +91,7 @@ PARALLEL SAFE
 AS $$
     SELECT jsonb '{
         "visibility_timeout": "30 s",
-        "max_attempts": 5,
+        "max_attempts": 10,
         "max_unstarted": 5,
         "backoff": {"kind": "exponential", "base": 5, "max": 300, "jitter": 0.15},
         "timeout": "15 min",

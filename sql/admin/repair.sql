@@ -197,6 +197,7 @@ BEGIN
     -- This holds several locks per queue, so maintenance does it where there are many queues.
     PERFORM vtq._disable_vacuum_truncation(name) WHERE NOT has_many_queues;
     PERFORM vtq._count_old_dead_members(name), vtq._save_old_buckets(name), vtq._record_old_result_errors(name) WHERE is_rebuilt;
+    PERFORM vtq._apply_default_attempts(name);
     PERFORM vtq._confine_ids(name);
     RETURN QUERY SELECT r FROM vtq._advance_sequences(name) AS r;
     PERFORM vtq._transfer_functions(name);

@@ -254,3 +254,28 @@ BEGIN
     END LOOP;
 END;
 $$;
+
+-- vtq._apply_default_attempts: gives a queue the current default of max_attempts, unless it sets that option.
+--   queue    queue name
+--   writes   vtq._queue
+-- The catalog stores each effective option, and the built-in default was 5 before 0.8.0.
+CREATE OR REPLACE FUNCTION vtq._apply_default_attempts(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF vtq._is_subscriber(queue) OR NOT EXISTS (
+        SELECT FROM vtq._queue AS q
+        WHERE q.queue = _apply_default_attempts.queue
+            AND q.max_attempts <> ((vtq._defaults() || q.options) ->> 'max_attempts')::numeric
+    ) THEN
+        RETURN;
+    END IF;
+    -- The lock comes first, so that the next statement sees what a concurrent vtq.set_defaults has committed.
+    PERFORM FROM vtq._queue AS q WHERE q.queue = _apply_default_attempts.queue FOR NO KEY UPDATE;
+    UPDATE vtq._queue AS q
+    SET max_attempts = ((vtq._defaults() || q.options) ->> 'max_attempts')::numeric
+    WHERE q.queue = _apply_default_attempts.queue;
+END;
+$$;

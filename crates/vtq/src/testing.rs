@@ -90,7 +90,7 @@ pub fn context() -> Context {
     Delivery::of(&()).context()
 }
 
-/// A fake delivery for tests. By default, it is attempt 1 of 5 in the queue `test`.
+/// A fake delivery for tests. By default, it is attempt 1 of 10 in the queue `test`.
 #[derive(Debug, Clone)]
 pub struct Delivery {
     queue: QueueName,

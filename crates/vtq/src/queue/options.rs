@@ -84,7 +84,7 @@ impl QueueOptions {
         self.with("visibility_timeout", duration.as_secs_f64())
     }
 
-    /// Sets the maximum number of attempts, including the first, 1 to 32767. Default: 5.
+    /// Sets the maximum number of attempts, including the first, 1 to 32767. Default: 10.
     pub fn max_attempts(self, max_attempts: u16) -> Self {
         self.with("max_attempts", max_attempts)
     }
