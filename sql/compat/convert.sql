@@ -255,7 +255,7 @@ BEGIN
 END;
 $$;
 
--- vtq._apply_default_attempts: gives a queue the current default of max_attempts, unless it sets that option.
+-- vtq._apply_default_attempts: gives a queue the current default of max_attempts, unless it sets or declares that option.
 --   queue    queue name
 --   writes   vtq._queue
 -- The catalog stores each effective option, and the built-in default was 5 before 0.8.0.
@@ -274,6 +274,13 @@ BEGIN
     END IF;
     -- The lock comes first, so that the next statement sees what a concurrent vtq.set_defaults has committed.
     PERFORM FROM vtq._queue AS q WHERE q.queue = _apply_default_attempts.queue FOR NO KEY UPDATE;
+    -- vtq.create_queue stores no option for an existing queue, so an application's value may only be in its declaration.
+    UPDATE vtq._queue AS q
+    SET options = q.options || d.value
+    FROM vtq._declaration AS d
+    WHERE q.queue = _apply_default_attempts.queue AND NOT q.options ? 'max_attempts'
+        AND (d.queue, d.type, d.name) = (q.queue, 'option', 'max_attempts')
+        AND d.value = jsonb_build_object('max_attempts', q.max_attempts);
     UPDATE vtq._queue AS q
     SET max_attempts = ((vtq._defaults() || q.options) ->> 'max_attempts')::numeric
     WHERE q.queue = _apply_default_attempts.queue;
