@@ -1,5 +1,7 @@
 //! What users have stored under a release opens whole under this one.
 
+use std::collections::BTreeSet;
+
 use tokio_postgres::Client;
 use vtq::Vtq;
 use vtq::admin::MigrateReport;
@@ -12,9 +14,11 @@ use super::dumps::{
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
 /// row. `archive_until` is omitted, because a migration creates the partitions of the next days. So are the rows and earlier IDs that it moves to
-/// other tables, and those that it adds to `vtq._batch_count`, which change no count.
+/// other tables, and those that it adds to `vtq._batch_count`, which change no count. [`opened_from`] checks each queue's `max_attempts`.
 const ROW_QUERIES: &str = "\
-SELECT format('SELECT %L || ROW(%s)::text FROM %s AS t WHERE %s ORDER BY 1', c.relname, string_agg(quote_ident(a.attname), ', '), c.oid::regclass,
+SELECT format('SELECT %L || ROW(%s)::text FROM %s AS t WHERE %s ORDER BY 1', c.relname,
+    string_agg(quote_ident(a.attname) || CASE WHEN (c.relname, a.attname) = ('_queue', 'options') THEN ' - ''max_attempts''' ELSE '' END, ', '),
+    c.oid::regclass,
     CASE
         WHEN c.relname IN ('_taken', '_sleeper') THEN 'queue NOT IN ('''', ''_pgmq'')'
         WHEN c.relname = '_batch_count' THEN '(added_ct, dropped_ct, is_pending) <> (0, 0, false)'
@@ -22,7 +26,7 @@ SELECT format('SELECT %L || ROW(%s)::text FROM %s AS t WHERE %s ORDER BY 1', c.r
     END)
 FROM pg_class AS c JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
 WHERE c.relnamespace IN ('vtq'::regnamespace, to_regnamespace('pgmq')) AND c.relkind = 'r' AND c.relname <> '_migration'
-    AND a.attname NOT IN ('archive_until', 'moved_from')
+    AND a.attname NOT IN ('archive_until', 'moved_from') AND (c.relname, a.attname) <> ('_queue', 'max_attempts')
 GROUP BY c.oid ORDER BY c.relname";
 
 async fn rows(client: &Client, queries: &[String]) -> Vec<String> {
@@ -44,9 +48,22 @@ async fn opened_from(dump: Dump) -> (TestDb, Client, MigrateReport) {
     let client = db.client().await;
     let queries = values(&client, ROW_QUERIES).await;
     let before = rows(&client, &queries).await;
+    let attempts = "SELECT queue || ' ' || max_attempts FROM vtq._queue";
+    let attempts_before = values(&client, attempts).await;
 
     let report = Vtq::connect(db.url()).await.unwrap().migrate().await.unwrap();
 
+    let defaulted = "SELECT q.queue FROM vtq._queue AS q, vtq.settings(q.queue) AS s
+        WHERE s.option = 'max_attempts' AND s.source = 'built-in'";
+    let defaulted = values(&client, defaulted).await;
+    let with_new_default = attempts_before.into_iter().map(|line| match line.split_once(' ') {
+        Some((queue, "5")) if defaulted.iter().any(|name| name == queue) => format!("{queue} 10"),
+        _ => line,
+    });
+    assert_eq!(
+        with_new_default.collect::<BTreeSet<_>>(),
+        values(&client, attempts).await.into_iter().collect()
+    );
     assert_eq!(before, rows(&client, &queries).await);
     assert!(before.len() > 25, "{before:#?}");
     (db, client, report)
@@ -139,6 +156,16 @@ async fn data_of_format_13_is_usable() {
     for expected in ["1", "2", "3"] {
         assert_eq!(values(&client, next).await, [expected]);
     }
+}
+
+#[tokio::test]
+async fn queues_get_ten_attempts_unless_they_set_or_declare_their_own() {
+    let (_db, client, _) = opened_from(FORMAT_13).await;
+    let attempts = "SELECT concat_ws(' ', q.queue, q.max_attempts, s.value, s.source)
+        FROM vtq._queue AS q, vtq.settings(q.queue) AS s
+        WHERE s.option = 'max_attempts' AND q.queue IN ('ranked', 'tenants') ORDER BY q.queue";
+
+    assert_eq!(values(&client, attempts).await, ["ranked 10 10 built-in", "tenants 5 5 queue"]);
 }
 
 #[tokio::test]

@@ -239,7 +239,7 @@ async fn types_of_one_queue_keep_their_own_options() {
     let latest = "SELECT concat_ws(' ', message ->> 'version', headers ->> 'team', headers ->> 'tier')
         FROM vtq.exports WHERE unique_key IS NOT NULL AND vt > clock_timestamp()";
     assert_eq!(f.text(latest).await, "2 search paid");
-    assert_eq!(f.vtq.queue("exports").unwrap().options().await.unwrap()["max_attempts"], 5);
+    assert_eq!(f.vtq.queue("exports").unwrap().options().await.unwrap()["max_attempts"], 10);
 }
 
 #[tokio::test]

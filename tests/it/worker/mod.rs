@@ -8,6 +8,8 @@ mod batch;
 #[cfg(feature = "all-tests")]
 mod breaker;
 #[cfg(feature = "all-tests")]
+mod cancellation;
+#[cfg(feature = "all-tests")]
 mod dead_letter_hooks;
 #[cfg(feature = "all-tests")]
 mod doctor;

@@ -256,7 +256,7 @@ async fn queues_are_listed_by_name() {
     let first: Vec<&str> = text.lines().filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(first, ["QUEUE", "mails", "orders"]);
     assert_eq!(json[1]["queue"], "orders");
-    assert_eq!(json[1]["options"]["max_attempts"], 5);
+    assert_eq!(json[1]["options"]["max_attempts"], 10);
 }
 
 #[tokio::test]

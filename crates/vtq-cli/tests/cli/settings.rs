@@ -25,7 +25,7 @@ async fn default_options_show_their_source_and_can_be_reset() {
     cli.run(&["queue", "set", "orders", "--unset", "max-attempts"]).done();
     assert_eq!(shown("orders")["options"]["max_attempts"], 8);
     cli.run(&["queue", "set", "--all", "--unset", "max_attempts,backoff"]).done();
-    assert_eq!(shown("orders")["options"]["max_attempts"], 5);
+    assert_eq!(shown("orders")["options"]["max_attempts"], 10);
     let text = cli.run(&["queue", "show", "--all"]).done();
     assert!(
         text.contains("max_attempts") && text.contains("built-in") && !text.contains("all queues"),

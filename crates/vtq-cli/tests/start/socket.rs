@@ -333,7 +333,7 @@ async fn worker_runs_although_its_role_cannot_apply_the_manifest() {
     let mut package = Package::spawn(command, &manifest).await;
 
     package.expect("ready").await;
-    assert_eq!(package.expect("job").await["max_attempts"], 5);
+    assert_eq!(package.expect("job").await["max_attempts"], 10);
 }
 
 #[tokio::test]

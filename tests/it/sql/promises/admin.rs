@@ -6,7 +6,7 @@ use crate::sql::session::Session;
 
 /// What `vtq.queue_options` answers for a queue that sets none.
 fn defaults() -> Value {
-    json!({"visibility_timeout": "30 s", "max_attempts": 5, "timeout": "15 min", "on_ack": "archive",
+    json!({"visibility_timeout": "30 s", "max_attempts": 10, "timeout": "15 min", "on_ack": "archive",
         "backoff": {"kind": "exponential", "base": 5, "max": 300, "jitter": 0.15}, "archive_retention": "7 days",
         "attempts_retention": "30 days", "dlq_retention": null, "priorities": [0], "aging": "1 hour",
         "exclusive_limit": 1, "group_on_dead": "continue", "on_dead": null, "max_in_flight": null, "rate": null, "key_rate": null,

@@ -76,7 +76,7 @@ async fn unknown_fields_are_omitted_instead_of_null() {
     assert_eq!(
         without_timestamps(&s, block).await,
         json!({"version": 1, "reason": "permanent_failure", "source": "worker", "source_queue": "q", "attempts": 1,
-            "max_attempts": 5, "read_ct": 1})
+            "max_attempts": 10, "read_ct": 1})
     );
 }
 

@@ -20,7 +20,7 @@ pub(super) async fn wait_of(s: &Session, call: &str) -> RangeInclusive<f64> {
 
 #[tokio::test]
 async fn message_that_always_fails_is_dead_lettered_after_five_attempts_with_its_history() {
-    let s = Session::with_queue(r#"{"backoff": {"base": 0.1}}"#).await;
+    let s = Session::with_queue(r#"{"max_attempts": 5, "backoff": {"base": 0.1}}"#).await;
     let id: i64 = s.value(r#"SELECT vtq.send('q', '{"n": 1}', '{"a": 1}')"#).await;
     let started = Instant::now();
     let mut runs = Vec::new();
@@ -60,11 +60,11 @@ async fn message_that_always_fails_is_dead_lettered_after_five_attempts_with_its
 }
 
 #[tokio::test]
-async fn default_backoff_is_5_10_20_40_seconds_and_the_fifth_failure_is_final() {
+async fn default_backoff_doubles_from_5_seconds_to_5_minutes_and_the_tenth_failure_is_final() {
     let s = Session::with_queue("{}").await;
     s.send().await;
 
-    for (read_ct, nominal) in (1..).zip([5.0, 10.0, 20.0, 40.0]) {
+    for (read_ct, nominal) in (1..).zip([5.0, 10.0, 20.0, 40.0, 80.0, 160.0, 300.0, 300.0, 300.0]) {
         assert_eq!(s.read(1).await, [1]);
         let wait = wait_of(&s, &format!("vtq.fail('q', 1, {read_ct})")).await;
         assert!(
@@ -76,7 +76,7 @@ async fn default_backoff_is_5_10_20_40_seconds_and_the_fifth_failure_is_final() 
     }
     s.read(1).await;
 
-    let last = s.row("SELECT outcome, vt FROM vtq.fail('q', 1, 5)").await;
+    let last = s.row("SELECT outcome, vt FROM vtq.fail('q', 1, 10)").await;
 
     assert_eq!(last, json!({"outcome": "dead", "vt": null}));
     assert_eq!((s.count("vtq.q").await, s.count("vtq.q_dlq").await), (0, 1));

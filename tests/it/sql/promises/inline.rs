@@ -90,3 +90,28 @@ async fn follow_up_runs_after_the_last_member() {
 
     assert_eq!(run_all(&s, &json!([{"name": "q", "kinds": ["a"]}]), false).await, ["q 1", "q 2", "q 3"]);
 }
+
+#[tokio::test]
+async fn outcome_after_a_timeout_counts_only_if_the_handler_has_not_seen_it() {
+    let s = Session::with_queue("{}").await;
+    for (requested, overrides_timeout, outcome, class) in [
+        ("done", true, "done", None),
+        ("done", false, "retry", Some("timed_out")),
+        ("defer", true, "released", None),
+        ("defer", false, "retry", Some("timed_out")),
+        ("permanent", true, "retry", Some("timed_out")),
+    ] {
+        s.run("SELECT vtq.cancel('q', msg_id) FROM vtq.q").await;
+        s.send().await;
+        let job: Value = s.value(r#"SELECT vtq.inline_read('[{"name": "q", "kinds": ["a"]}]') -> 0"#).await;
+
+        let result = json!({"outcome": requested, "timed_out": true, "overrides_timeout": overrides_timeout});
+        let settled: Value = s.value(&format!("SELECT vtq.inline_settle('{job}', '{result}')")).await;
+
+        assert_eq!(
+            (&settled["outcome"], settled["error"]["class"].as_str()),
+            (&json!(outcome), class),
+            "{result}"
+        );
+    }
+}

@@ -79,7 +79,7 @@ async fn doctor_reports_different_settings_and_its_remedy_repairs_them() {
     two.run("queue set q --max-attempts 2 --shard 1").done();
     for line in ["queue show q --json", "queue list --json", "lint q --json"] {
         let warning = two.run(line).stderr();
-        assert!(warning.contains("max_attempts is 5 (default) on shard 0, but 2 on shard 1"), "{warning}");
+        assert!(warning.contains("max_attempts is 10 (default) on shard 0, but 2 on shard 1"), "{warning}");
     }
     assert_eq!(two.run("queue show q --json").json()["shard_differences"][0]["kind"], "options");
     assert!(two.findings(" alerts").is_empty());
@@ -103,7 +103,7 @@ async fn doctor_reports_different_settings_and_its_remedy_repairs_them() {
 async fn equal_values_in_different_spellings_are_no_difference() {
     let two = Two::ready().await;
 
-    two.0[0].sql(r#"SELECT vtq.set_queue('q', '{"timeout": "2 min", "max_attempts": 5}')"#).await;
+    two.0[0].sql(r#"SELECT vtq.set_queue('q', '{"timeout": "2 min", "max_attempts": 10}')"#).await;
     two.0[1].sql(r#"SELECT vtq.set_queue('q', '{"timeout": 120.0, "backoff": {"base": 5}}')"#).await;
 
     two.run("queue show q").done();
