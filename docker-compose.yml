@@ -54,7 +54,7 @@ services:
     # An init as process 1 reaps what a handler's command leaves behind.
     init: true
     restart: unless-stopped
-    # Longer than the worker's drain timeout (30 s): running handlers finish, the rest is released.
+    # Longer than the worker's drain timeout and grace period, after which it releases unfinished jobs.
     stop_grace_period: 45s
 
 volumes:

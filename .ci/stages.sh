@@ -274,6 +274,8 @@ stage_chaos() {
 
     build_program
     cargo_test 'worker commands among jobs that crash and hang' 25m VTQ_CHAOS_LONG=1 cargo test --test languages supervised::
+    cargo_test 'workers with default settings that are killed 30 s after SIGTERM' 15m \
+        VTQ_CHAOS_LONG=1 cargo test --test conformance default_worker
 }
 
 # Runs the README's first command.

@@ -6,6 +6,7 @@ mod development;
 mod faults;
 mod interpreter;
 mod jobs;
+mod outcomes;
 mod program;
 mod programs;
 mod runaways;
@@ -18,16 +19,17 @@ use std::process::ExitCode;
 use libtest_mimic::{Arguments, Trial};
 use tokio::runtime::Runtime;
 
+use crate::outcomes::Handler;
 use crate::program::Language;
 
 /// The scenarios mostly wait, so more of them than cores can run concurrently.
 const THREADS: usize = 6;
 
 macro_rules! trials {
-    ($($module:ident::$scenario:ident),+ $(,)?) => {
-        [$(Language::ALL.map(|language| {
-            Trial::test(format!("{language}::{}", stringify!($scenario)), move || {
-                Runtime::new()?.block_on($module::$scenario(language));
+    ($kinds:expr; $($module:ident::$scenario:ident),+ $(,)?) => {
+        [$($kinds.map(|kind| {
+            Trial::test(format!("{kind}::{}", stringify!($scenario)), move || {
+                Runtime::new()?.block_on($module::$scenario(kind));
                 Ok(())
             })
         })),+].into_iter().flatten().collect::<Vec<_>>()
@@ -40,8 +42,13 @@ fn main() -> ExitCode {
         rust::main(&args[1..]).unwrap();
         return ExitCode::SUCCESS;
     }
+    if args.first().is_some_and(|first| first == outcomes::rust::FLAG) {
+        outcomes::rust::work(&args[1..]).unwrap();
+        return ExitCode::SUCCESS;
+    }
     vtq_tests::let_children_be_interrupted();
     let mut trials = trials![
+        Language::ALL;
         runaways::worker_whose_event_loop_stays_blocked_exits,
         runaways::handler_that_sleeps_forever_harms_no_other_job,
         runaways::handler_that_spins_forever_harms_no_other_job,
@@ -93,6 +100,11 @@ fn main() -> ExitCode {
         "rust::step_cases_pass_in_a_transaction",
     ];
     trials.retain(|trial| !of_packages.contains(&trial.name()));
+    trials.extend(trials![Handler::ALL; outcomes::attempts_end_as_the_manual_says]);
+    // This scenario kills a worker at a fixed time, so it cannot share the machine with handlers that spin.
+    if std::env::var_os("VTQ_CHAOS_LONG").is_some() {
+        trials.extend(trials![Handler::ALL; outcomes::default_worker_releases_long_jobs_before_it_is_killed]);
+    }
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(THREADS);
     libtest_mimic::run(&arguments, trials).exit_code()

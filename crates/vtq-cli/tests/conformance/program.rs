@@ -79,25 +79,35 @@ impl Language {
     }
 
     /// Returns a command without arguments, and without the developer's database settings.
-    fn interpreter(self, url: &str) -> Command {
+    pub(crate) fn interpreter(self, url: &str) -> Command {
         static PYTHON: Once = Once::new();
         static TYPESCRIPT: Once = Once::new();
-        let mut command = match self {
+        let command = match self {
             Self::Rust => Command::new(env::current_exe().unwrap()),
             Self::Python => script("python/tests/python", &PYTHON),
             Self::TypeScript => script("typescript/scripts/node", &TYPESCRIPT),
         };
-        for (name, _) in env::vars_os() {
-            let text = name.to_string_lossy();
-            let is_setting = ["PG", "VTQ_", "OTEL_"].iter().any(|prefix| text.starts_with(prefix));
-            if is_setting && !["VTQ_CLIENTS", "VTQ_PYTHON"].contains(&&*text) {
-                command.env_remove(&name);
-            }
-        }
-        command.current_dir(format!("{CLIENTS}/python/tests"));
-        command.env("DATABASE_URL", url).env("VTQ_BINARY", env!("CARGO_BIN_EXE_vtq"));
-        command
+        for_database(command, url)
     }
+}
+
+/// Returns the vtq program, without arguments.
+pub(crate) fn program(url: &str) -> Command {
+    for_database(Command::new(env!("CARGO_BIN_EXE_vtq")), url)
+}
+
+/// Replaces the developer's settings with those of the test.
+fn for_database(mut command: Command, url: &str) -> Command {
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        let is_setting = ["PG", "VTQ_", "OTEL_"].iter().any(|prefix| text.starts_with(prefix));
+        if is_setting && !["VTQ_CLIENTS", "VTQ_PYTHON"].contains(&&*text) {
+            command.env_remove(&name);
+        }
+    }
+    command.current_dir(format!("{CLIENTS}/python/tests"));
+    command.env("DATABASE_URL", url).env("VTQ_BINARY", env!("CARGO_BIN_EXE_vtq"));
+    command
 }
 
 /// Returns a package's script that runs its interpreter. The first call installs dependencies, outside any time limit.
