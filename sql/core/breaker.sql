@@ -72,7 +72,8 @@ $$;
 --   returns  the arguments of vtq.read that have the same names; null if there is no such message
 --   index    _<queue>_line
 -- Probes prefer these messages for two reasons. A message that would succeed must not wait behind thousands of retries,
--- and a message with few attempts can best afford to lose one.
+-- and a message with few attempts can best afford to lose one. A throttled message has used no attempt, so those that were
+-- never read come first.
 CREATE OR REPLACE FUNCTION vtq._probe_position(
     queue text,
     is_newest boolean,
@@ -90,9 +91,9 @@ AS $$
 DECLARE
     at timestamptz := clock_timestamp();
     setting vtq._queue := vtq._setting(queue);
-    is_untried boolean;
+    tier text;
 BEGIN
-    FOREACH is_untried IN ARRAY ARRAY[true, false] LOOP
+    FOREACH tier IN ARRAY ARRAY['unread', 'untried', 'any'] LOOP
         EXECUTE format($sql$
             WITH chosen AS MATERIALIZED (
                 SELECT l.priority, candidate.ready_at, candidate.msg_id
@@ -116,10 +117,14 @@ BEGIN
         $sql$, queue,
             CASE WHEN is_newest THEN 'DESC' ELSE 'ASC' END,
             CASE WHEN is_newest THEN 'candidate.ready_at DESC, candidate.msg_id DESC' ELSE 'l.position' END,
-            -- The first form needs no sort, and ends at its first match.
-            CASE WHEN is_untried THEN 'AND vtq._attempt(m) = 0 ORDER BY' ELSE 'ORDER BY vtq._attempt(m),' END
+            -- The first two forms need no sort, and end at their first match.
+            CASE tier
+                WHEN 'unread' THEN 'AND m.read_ct = 0 ORDER BY'
+                WHEN 'untried' THEN 'AND vtq._attempt(m) = 0 ORDER BY'
+                ELSE 'ORDER BY vtq._attempt(m),'
+            END
         ) INTO after_ready_at, after_msg_id USING setting.priorities, at, setting.max_attempts::integer;
-        EXIT WHEN after_ready_at IS NOT NULL OR NOT is_newest;
+        EXIT WHEN after_ready_at IS NOT NULL OR (tier = 'untried' AND NOT is_newest);
     END LOOP;
 END;
 $$;

@@ -72,7 +72,7 @@ BEGIN
                 outcome := CASE
                     WHEN vtq._fail_without_dlq(
                         queue, d.msg_ids[place], d.read_cts[place],
-                        CASE WHEN d.actions[place] IN ('defer', 'suspend') THEN 'expired' ELSE d.reasons[place] END,
+                        CASE WHEN d.actions[place] IN ('defer', 'suspend', 'throttle') THEN 'expired' ELSE d.reasons[place] END,
                         d.errors[place], holder
                     ) THEN 'retry'
                     ELSE 'stale'

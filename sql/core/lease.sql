@@ -41,7 +41,9 @@ $$;
 --   msg_ids, read_cts   the leases; these and the following arrays are paired by position, and begin at 1
 --   actions             fail, defer, suspend or dead_letter, as the public function of that name · back_off: fail, and
 --                       wait for the longer of the wait and the backoff, which is at most a tenth of the time until a
---                       deadline · exhaust: keep a message that cannot be dead-lettered; see vtq._fail_without_dlq
+--                       deadline · throttle: like back_off, or like fail if the wait is null, but with the default backoff
+--                       for the read_ct. It uses no attempt, and is recorded as a deferral with an error ·
+--                       exhaust: keep a message that cannot be dead-lettered; see vtq._fail_without_dlq
 --   errors, waits, reasons   the arguments of that function; the waits are already checked
 --   holder              as in vtq.ack
 --   returns  outcomes, vts: for each, the result of that function
@@ -146,7 +148,7 @@ BEGIN
     ) INTO recorded USING msg_id, read_ct;
     IF (CASE
             WHEN asked IN ('fail', 'back_off') THEN recorded.outcome IN ('failed', 'panicked', 'timed_out')
-            WHEN asked IN ('defer', 'suspend') THEN recorded.outcome IN ('deferred', 'expired')
+            WHEN asked IN ('defer', 'suspend', 'throttle') THEN recorded.outcome IN ('deferred', 'expired')
             WHEN asked = 'dead_letter' THEN recorded.outcome IN (SELECT r.outcome FROM vtq._reasons() AS r)
         END) IS NOT TRUE
     THEN
@@ -160,7 +162,7 @@ BEGIN
     IF live.is_waiting IS NOT NULL THEN
         IF recorded.vt IS NOT NULL THEN
             -- The message is waiting for its next attempt, or another reader has received it since.
-            outcome := CASE WHEN asked IN ('fail', 'back_off') THEN 'retry' ELSE 'deferred' END;
+            outcome := CASE WHEN asked IN ('fail', 'back_off', 'throttle') THEN 'retry' ELSE 'deferred' END;
             vt := CASE WHEN live.is_waiting THEN coalesce(live.due, recorded.vt) ELSE recorded.vt END;
         ELSIF live.is_waiting AND dlq IS NULL THEN
             -- The message is to become a dead letter, and waits for the table; see vtq._fail_without_dlq.

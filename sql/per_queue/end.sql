@@ -86,10 +86,10 @@ BEGIN
         i := lease.place;
         due := at + waits[i];
         dead_reason := NULL;
-        IF lease.action IN ('fail', 'back_off') THEN
+        IF lease.action IN ('fail', 'back_off', 'throttle') THEN
             deadline := least(lease.expires_at, lease.retry_until);
             -- An explicit wait is never shortened.
-            IF due IS NULL OR lease.action = 'back_off' THEN
+            IF due IS NULL OR lease.action <> 'fail' THEN
                 IF lease.policy IS DISTINCT FROM last_policy OR lease.attempt IS DISTINCT FROM last_attempt THEN
                     IF lease.policy IS DISTINCT FROM last_policy THEN
                         backoff := vtq._effective_backoff(setting.backoff, lease.policy);
@@ -100,8 +100,13 @@ BEGIN
                     shortest := vtq._backoff_delay(backoff, greatest(lease.attempt, 1), 0);
                     spread := vtq._backoff_delay(backoff, greatest(lease.attempt, 1), 1) - shortest;
                 END IF;
-                due := at + shortest + spread * random();
-                IF lease.action = 'back_off' THEN
+                IF lease.action = 'throttle' THEN
+                    -- The attempt number does not grow, and the queue's backoff may be too short for unlimited retries.
+                    due := at + vtq.backoff(NULL, read_cts[i]);
+                ELSE
+                    due := at + shortest + spread * random();
+                END IF;
+                IF waits[i] IS NOT NULL THEN
                     -- The wait alone may meet the deadline, so the backoff must leave most of the time for the attempts.
                     due := greatest(at + waits[i], least(due, at + (nullif(deadline, 'infinity') - at) / 10));
                 ELSIF due >= deadline AND backoff ->> 'on_deadline' = 'clamp' THEN
@@ -109,10 +114,13 @@ BEGIN
                 END IF;
             END IF;
             dead_reason := CASE
-                WHEN lease.attempt >= lease.max_attempts THEN 'attempts_exhausted'
+                WHEN lease.attempt >= lease.max_attempts AND lease.action <> 'throttle' THEN 'attempts_exhausted'
                 WHEN due >= deadline THEN 'expired'
             END;
-            attempt_outcomes[i] := vtq._failure_outcome(errors[i]);
+            attempt_outcomes[i] := CASE
+                WHEN lease.action = 'throttle' THEN coalesce(dead_reason, 'deferred')
+                ELSE vtq._failure_outcome(errors[i])
+            END;
         ELSIF lease.action IN ('defer', 'suspend') THEN
             deadline := least(lease.expires_at, CASE WHEN lease.attempt > 1 THEN lease.retry_until END);
             IF lease.action = 'suspend' AND at < deadline THEN
@@ -169,7 +177,7 @@ BEGIN
         UPDATE vtq."QUEUE" AS m
         SET ready_at = kept.dues[width_bucket(m.msg_id, kept.ids)],
             vt = kept.dues[width_bucket(m.msg_id, kept.ids)],
-            refunded_ct = m.refunded_ct + (kept_actions[width_bucket(m.msg_id, kept.ids)] IN ('defer', 'suspend'))::integer,
+            refunded_ct = m.refunded_ct + (kept_actions[width_bucket(m.msg_id, kept.ids)] IN ('defer', 'suspend', 'throttle'))::integer,
             is_suspect = false,
             -- vtq._state must see such a message as exhausted, while its attempt count stays correct. Of the columns that
             -- vtq._state adds up, only unstarted_ct can do that.

@@ -92,6 +92,8 @@ pub(crate) enum Disposition {
     Retry(Option<Duration>),
     /// Retry after the backoff, but no sooner than after this delay.
     BackOff(Duration),
+    /// Retry without using an attempt, after the default backoff, but no sooner than after this delay.
+    Throttle(Option<Duration>),
     /// Move the message to the dead letters.
     DeadLetter(Reason),
 }
@@ -173,6 +175,14 @@ impl Failure {
         self
     }
 
+    /// Retries the message without using an attempt, after the longer of `wait` and the default backoff for its number of
+    /// deliveries. Unlike a deferral, it is a failure for the circuit breaker. Only a worker applies this.
+    #[doc(hidden)]
+    pub fn into_throttled(mut self, wait: Option<Duration>) -> Self {
+        (self.0.disposition, self.0.is_deferral) = (Disposition::Throttle(wait), false);
+        self
+    }
+
     /// Sets the error class, such as a type name. It is truncated to 200 characters.
     pub fn class(mut self, class: impl AsRef<str>) -> Self {
         self.0.error.class = Some(clean(class.as_ref()));
@@ -199,7 +209,7 @@ impl Failure {
     /// Returns the requested delay, if any.
     pub fn wait(&self) -> Option<Duration> {
         match self.0.disposition {
-            Disposition::Retry(wait) => wait,
+            Disposition::Retry(wait) | Disposition::Throttle(wait) => wait,
             Disposition::BackOff(wait) => Some(wait),
             Disposition::DeadLetter(_) => None,
         }
@@ -263,6 +273,7 @@ impl Failure {
         match self.0.disposition {
             Disposition::DeadLetter(reason) => reason.outcome(),
             Disposition::Retry(_) | Disposition::BackOff(_) => self.0.error.outcome.unwrap_or("failed"),
+            Disposition::Throttle(_) => "deferred",
         }
     }
 
@@ -322,6 +333,7 @@ impl fmt::Display for Report {
             (Disposition::Retry(Some(wait)) | Disposition::BackOff(wait), ..) => {
                 write!(f, "to be retried after {}", crate::duration::brief(wait))
             }
+            (Disposition::Throttle(_), ..) => f.write_str("throttled"),
             (Disposition::Retry(None), Some(class), _) => write!(f, "class {class}"),
             (Disposition::Retry(None), None, Some(code)) => write!(f, "code {code}"),
             (Disposition::Retry(None), None, None) => f.write_str("to be retried"),

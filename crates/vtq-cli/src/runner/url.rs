@@ -117,7 +117,7 @@ impl Post {
             Ok(answer) => {
                 self.availability.set_available();
                 self.outage.end();
-                answer.classify(&self.finals)
+                answer.classify(&self.finals, context.lease().read_ct)
             }
             // A receiver in the same container or pod is stopped together with the worker.
             Err(_) if self.shutdown.has_begun() => self.shutdown.release(),

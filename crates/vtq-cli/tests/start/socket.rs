@@ -403,6 +403,24 @@ async fn deferral_with_has_failed_records_its_error_and_uses_no_attempt() {
 }
 
 #[tokio::test]
+async fn deferrals_with_has_failed_do_not_open_the_circuit_breaker() {
+    let world = World::new().await;
+    for _ in 0..12 {
+        world.send_with("1", KIND_A).await;
+    }
+    let mut package = Package::start(&world, &["--queues", "q"]).await;
+    let deferral = json!({"outcome": "defer", "delay": 0, "error": "try later", "has_failed": true});
+
+    // An open breaker would be published before the later deliveries.
+    for _ in 0..60 {
+        let job = package.expect("job").await;
+        package.reply(&job, deferral.clone()).await;
+    }
+
+    assert_eq!(world.count("vtq.health('q') WHERE state = 'breaker_open'").await, 0);
+}
+
+#[tokio::test]
 async fn kind_that_the_manifest_lacks_is_unknown_only_if_the_process_does_not_find_it() {
     let world = World::new().await;
     world.send_with("1", Some(r#"{"vtq_kind": "found"}"#)).await;

@@ -36,7 +36,7 @@ async fn message_is_posted_with_its_metadata() {
         ("vtq-msg-id", id.to_string().as_str()),
         ("vtq-read-ct", "1"),
         ("vtq-attempt", "1"),
-        ("vtq-max-attempts", "5"),
+        ("vtq-max-attempts", "10"),
         ("vtq-queue", "q"),
         ("vtq-headers", r#"{"who": "Zo\u00eb \ud83d\ude00"}"#),
     ] {
@@ -159,13 +159,53 @@ async fn retry_after_is_honored_in_both_forms() {
 async fn retry_after_does_not_shorten_the_backoff() {
     let world = World::with_options(r#"{"backoff": {"kind": "fixed", "base": 1000}}"#).await;
     let date = httpdate::fmt_http_date(SystemTime::now() + Duration::from_secs(300));
-    let seconds = world.send(&quoted("429 Slow Down\nRetry-After: 1")).await;
+    let seconds = world.send(&quoted("503 Busy\nRetry-After: 1")).await;
     let dated = world.send(&quoted(&format!("503 Busy\nRetry-After: {date}"))).await;
 
     world.once(&["--url", &echo().url()]).await;
 
     world.assert_due(seconds, 790, 1150).await;
     world.assert_due(dated, 790, 1150).await;
+}
+
+const THROTTLED: &str = "429 Too Many Requests";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_429_is_a_failure_that_uses_no_attempt() {
+    let world = World::with_options(r#"{"max_attempts": 1}"#).await;
+    let id = world.send(&quoted(THROTTLED)).await;
+
+    let ended = world.once(&["--url", &echo().url()]).await;
+
+    assert_eq!(world.count("vtq.q WHERE read_ct = 1 AND refunded_ct = 1").await, 1);
+    let attempt = world.attempt(id).await;
+    assert_eq!([&attempt["outcome"], &attempt["error_class"]], ["deferred", "HTTP 429"]);
+    assert!(ended.stderr.contains("HTTP 429, retry"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("0 done, 1 retried"), "{}", ended.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_429_uses_an_attempt_from_the_300th_delivery() {
+    let world = World::with_options(r#"{"max_attempts": 1}"#).await;
+    let ids = [world.send(&quoted(THROTTLED)).await, world.send(&quoted(THROTTLED)).await];
+    let deliver = "UPDATE vtq.q SET read_ct = 297 + msg_id, refunded_ct = 297 + msg_id";
+    world.client.batch_execute(deliver).await.unwrap();
+
+    world.once(&["--url", &echo().url()]).await;
+
+    assert_eq!(world.attempt(ids[0]).await["outcome"], "deferred");
+    assert_eq!(world.attempt(ids[1]).await["outcome"], "failed");
+    assert_eq!(world.fate(ids[1]).await, "dead");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_429_can_be_final() {
+    let world = World::new().await;
+    let id = world.send(&quoted(THROTTLED)).await;
+
+    world.once(&["--url", &echo().url(), "--final", "4xx"]).await;
+
+    assert_eq!(world.attempt(id).await["outcome"], "permanent");
 }
 
 #[tokio::test(flavor = "multi_thread")]

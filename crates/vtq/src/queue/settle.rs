@@ -251,6 +251,10 @@ pub(crate) enum Settlement<'a> {
         error: &'a Record,
         wait: f64,
     },
+    Throttle {
+        error: &'a Record,
+        wait: Option<f64>,
+    },
     DeadLetter {
         error: &'a Record,
         reason: &'static str,
@@ -279,6 +283,9 @@ impl<'a> Settlement<'a> {
                 Self::Fail { error, wait: wait.as_ref().map(Duration::as_secs_f64), reopen }
             }
             Disposition::BackOff(wait) => Self::BackOff { error, wait: wait.as_secs_f64() },
+            Disposition::Throttle(wait) => {
+                Self::Throttle { error, wait: wait.as_ref().map(Duration::as_secs_f64) }
+            }
             Disposition::DeadLetter(reason) => {
                 Self::DeadLetter { error, reason: reason.as_str(), step: failure.0.step.as_deref(), reopen }
             }
@@ -288,7 +295,7 @@ impl<'a> Settlement<'a> {
     pub(crate) fn names_step(&self) -> bool {
         match self {
             Self::Suspend(_) | Self::DeadLetter { step: Some(_), .. } => true,
-            Self::BackOff { .. } => false,
+            Self::BackOff { .. } | Self::Throttle { .. } => false,
             Self::Fail { reopen, .. } | Self::DeadLetter { reopen, .. } | Self::Defer { reopen, .. } => {
                 !reopen.is_empty()
             }

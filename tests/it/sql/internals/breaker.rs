@@ -52,6 +52,20 @@ async fn probes_find_untried_messages_between_retries() {
 }
 
 #[tokio::test]
+async fn probes_find_a_new_message_between_those_that_have_used_no_attempt() {
+    for is_newest in [false, true] {
+        let s = Session::with_queue("{}").await;
+        let defer_next = "SELECT vtq.defer('q', r.msg_id, r.read_ct, '0') FROM vtq.read('q') AS r";
+        s.run("SELECT vtq.send_batch('q', '{1,2}')").await;
+        s.run(defer_next).await;
+        s.send().await;
+        s.run(defer_next).await;
+
+        assert_eq!(probe(&s, is_newest).await, json!([{"msg_id": 3}]));
+    }
+}
+
+#[tokio::test]
 async fn newest_probe_takes_the_latest_retry_with_the_fewest_attempts() {
     let s = Session::with_queue("{}").await;
     let fail =

@@ -138,6 +138,72 @@ async fn back_off_waits_for_the_longer_delay_but_leaves_time_before_a_deadline()
     assert_eq!(repeated, ["retry 00:10:00", "retry 01:00:00", "retry 00:01:30", "dead", "dead"]);
 }
 
+/// Throttles every message that is in flight, with the wait in its payload. Returns the outcomes.
+async fn throttle_all(s: &Session) -> Vec<String> {
+    s.values(
+        "SELECT f.outcome
+        FROM vtq._fail_many('q', (
+            SELECT jsonb_agg(jsonb_build_object(
+                'msg_id', msg_id, 'read_ct', read_ct, 'verb', 'throttle', 'wait', message,
+                'error', jsonb_build_object('class', 'HTTP 429', 'message', 'slow down')
+            ) ORDER BY msg_id)
+            FROM vtq.q
+        ), false, NULL) AS f
+        ORDER BY f.place",
+    )
+    .await
+}
+
+#[tokio::test]
+async fn throttle_uses_no_attempt_and_waits_for_the_default_backoff_of_the_read_ct() {
+    let s = Session::with_queue(r#"{"max_attempts": 1, "backoff": {"kind": "fixed", "base": 0.001}}"#).await;
+    s.run(
+        "SELECT vtq.send_batch('q', ARRAY['null', '1', 'null', '3600']::jsonb[]);
+        UPDATE vtq.q SET read_ct = n, refunded_ct = n FROM (VALUES (2, 3), (3, 200)) AS v (id, n) WHERE msg_id = id;
+        SELECT vtq.read('q', qty => 4)",
+    )
+    .await;
+
+    for _repeated in [false, true] {
+        assert_eq!(throttle_all(&s).await, ["retry"; 4]);
+        assert_eq!(s.value::<i64>("SELECT count(*) FROM vtq.q WHERE refunded_ct = read_ct").await, 4);
+    }
+
+    let delays = "SELECT extract(epoch FROM vt - ended_at)::float8 FROM vtq.q_attempts ORDER BY msg_id";
+    let delays = s.values::<f64>(delays).await;
+    let ranges = [4.25..=5.75, 34.0..=46.0, 255.0..=300.0, 3600.0..=3600.0];
+    assert!(ranges.iter().enumerate().all(|(at, range)| range.contains(&delays[at])), "{delays:?}");
+}
+
+#[tokio::test]
+async fn throttle_respects_both_deadlines() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "SELECT vtq.send('q', '700', expires_at => now() + '600 s');
+        SELECT vtq.send('q', '700', retry_until => now() + '600 s');
+        SELECT vtq.send('q', '1', retry_until => now() + '200 s');
+        UPDATE vtq.q SET read_ct = 200, refunded_ct = 200 WHERE msg_id = 3;
+        SELECT vtq.read('q', qty => 3)",
+    )
+    .await;
+
+    assert_eq!(throttle_all(&s).await, ["dead", "dead", "retry"]);
+
+    let letters = "SELECT concat_ws(', ', headers #>> '{vtq_dead_letter,reason}', headers #>> '{vtq_dead_letter,error_class}')
+        FROM vtq.q_dlq";
+    assert_eq!(s.values::<String>(letters).await, ["expired, HTTP 429"; 2]);
+}
+
+#[tokio::test]
+async fn queue_whose_deliveries_are_all_throttled_is_failing() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', '600') FROM generate_series(1, 50); SELECT vtq.read('q', qty => 50)").await;
+
+    throttle_all(&s).await;
+
+    assert_eq!(s.value::<String>("SELECT state FROM vtq.health('q')").await, "failing");
+}
+
 #[tokio::test]
 async fn a_lease_that_is_listed_twice_is_recorded_once() {
     let s = in_flight().await;

@@ -19,6 +19,8 @@ const KEPT: usize = 4096;
 /// The size and time limits for reading a response. A connection can be reused only after a complete read.
 const READ: usize = 64 * 1024;
 const READ_LIMIT: Duration = Duration::from_secs(5);
+/// From this delivery on, a 429 uses an attempt like any other error. The default backoff reaches it after about a day.
+const THROTTLED_DELIVERY_LIMIT: i32 = 300;
 
 /// The relevant parts of a response.
 #[derive(Debug)]
@@ -64,7 +66,7 @@ impl HttpResponse {
         }
     }
 
-    pub(super) fn classify(self, finals: &FinalStatuses) -> RunResult {
+    pub(super) fn classify(self, finals: &FinalStatuses, read_ct: i32) -> RunResult {
         let Self { status, retry_after, text, is_broken } = self;
         let number = status.as_u16();
         let name = status.canonical_reason().map_or_else(|| number.to_string(), |_| status.to_string());
@@ -85,8 +87,10 @@ impl HttpResponse {
         } else {
             Failure::new(text)
         };
+        let is_throttled = status == StatusCode::TOO_MANY_REQUESTS && read_ct < THROTTLED_DELIVERY_LIMIT;
         let failure = match retry_after {
             _ if finals.has(number) => failure.into_permanent(),
+            wait if is_throttled => failure.into_throttled(wait),
             // A receiver cannot know the backoff, and a short delay would use up all attempts within seconds.
             Some(wait) => failure.retry_after_at_least(wait),
             None => failure,

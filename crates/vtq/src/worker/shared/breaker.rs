@@ -1,5 +1,5 @@
 //! The circuit breaker of a queue. When every attempt fails, the cause is probably external, so this worker opens the
-//! breaker and slows down. The breaker only delays messages. Every failure still counts as an attempt.
+//! breaker and slows down. The breaker only delays messages, and never refunds an attempt.
 //!
 //! A failure does not show whether its message or a shared dependency is at fault. So the breaker opens only after
 //! every waiting message has been tried: nothing has succeeded, ten messages have failed their first attempt, and a
