@@ -3,7 +3,6 @@
 import json
 import sys
 import traceback
-from contextlib import redirect_stdout
 from typing import Any
 
 
@@ -16,9 +15,7 @@ def main() -> None:
         delivery = json.loads(line)
         reply = {"msg_id": delivery["msg_id"], "outcome": "done"}
         try:
-            # Standard output is reserved for replies.
-            with redirect_stdout(sys.stderr):
-                handle(delivery["message"])
+            handle(delivery["message"])
         except Exception as error:  # noqa: BLE001
             reply["outcome"] = "retry"
             reply["error"] = {
@@ -26,7 +23,8 @@ def main() -> None:
                 "message": str(error),
                 "detail": traceback.format_exc(),
             }
-        print(json.dumps(reply), flush=True)
+        # The first newline ends any unfinished log line.
+        print(f"\n{json.dumps(reply)}", flush=True)
 
 
 if __name__ == "__main__":

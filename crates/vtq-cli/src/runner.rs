@@ -18,4 +18,5 @@ mod result;
 mod run_result;
 pub(crate) mod shutdown;
 mod stack_trace;
+mod supervisor;
 pub(crate) mod url;

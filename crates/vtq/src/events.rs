@@ -247,9 +247,8 @@ catalog! {
             "a process has not exited within the grace period, or is blocked at the limit of processes";
         PROCESS_CRASHED: "process_crashed", Warn, [process_id, code], "a process has exited unexpectedly";
         PROCESS_NOT_STARTED: "process_not_started", Warn, [process_id], "a process has failed to start";
-        STRAY: "stray", Warn, [], "a --pipe process has printed a line that is not a reply";
         REPLY_OVERDUE: "reply_overdue", Warn, [queue, msg_id],
-            "a --pipe process has printed no reply for 10 s after a stray line";
+            "a --pipe process has printed no reply for 10 s after other output";
         NO_REPLY_YET: "no_reply_yet", Info, [queue, msg_id],
             "a --pipe command has never replied, and has had a message for 10 s";
         UNASKED: "unasked", Warn, [],

@@ -52,13 +52,15 @@ pub(crate) struct StartArgs {
     /// VTQ_BATCH_ID is empty unless the message is a member of a batch.
     ///
     /// Exit code 0 acknowledges the message, and 75 defers it (see --defer). Codes 65 (undecodable) and 100 (permanent
-    /// failure) dead-letter it. Any other code or a signal fails the attempt, and the message is retried. If SIGTERM,
-    /// SIGINT or SIGHUP stops the command together with the worker, the message is released instead.
+    /// failure) dead-letter it. Any other code or a signal fails the attempt, and the message is retried.
+    ///
+    /// If SIGTERM, SIGINT or SIGHUP stops the command together with the worker, the message is released, even after exit
+    /// code 0. A command that finishes despite a supervisor's signal must reply {"outcome": "done"}.
     ///
     /// On failure, vtq extracts the error from standard error, such as the last line of a Python traceback. It also
-    /// stores the first 4 KiB and last 11 KiB of that output. To report a structured error, print a --pipe reply as the
-    /// last line of standard output or standard error: {"outcome": "retry", "retry_after": 60, "error": {"class":
-    /// "Declined", "code": "do_not_honor", "message": "card declined"}}.
+    /// stores the first 4 KiB and last 11 KiB of that output. To choose the outcome or the error, print a --pipe reply
+    /// as the last line of standard output or standard error: {"outcome": "retry", "retry_after": 60, "error": {"class":
+    /// "Declined", "code": "do_not_honor", "message": "card declined"}}. The reply also decides with exit code 0.
     ///
     /// If the sender waits for a result, standard output is that result. To report progress, print a line such as
     /// {"progress": {"percent": 40, "note": "resizing"}}.
@@ -83,9 +85,9 @@ pub(crate) struct StartArgs {
     ///
     /// A "done" reply can have a "result". Before its reply, the process can print progress lines, as with --exec.
     ///
-    /// The process must flush each reply, write its logs to standard error, and exit when its input closes. Only a JSON
-    /// object with "outcome" is a reply, and other lines on standard output are skipped. If the process crashes or sends
-    /// an invalid reply, vtq replaces it and retries the message.
+    /// A reply has no other keys, and is on a line of its own, so print a newline before it. Empty lines are ignored,
+    /// and all other lines are printed as logs. The process must flush each reply, and exit when its input closes. If it
+    /// crashes or sends an invalid reply, vtq replaces it and retries the message.
     ///
     /// An attempt and its timeout begin when the process reads the message. If a new process exits before that, or reads
     /// nothing for 5 minutes, vtq releases the message and backs off. With --once, it exits with 2 after six such
@@ -101,7 +103,8 @@ pub(crate) struct StartArgs {
     ///
     /// A 2xx response acknowledges the message. Statuses 400, 410 and 422 dead-letter it (see --final). After any other
     /// status, or no response, the message is retried after its backoff, or after a longer Retry-After of up to 1 day.
-    /// Redirects are not followed. The first 4 KiB of an error response are stored with the attempt.
+    /// Status 429 uses no attempt until the 300th delivery, and gets the default backoff. Redirects are not followed.
+    /// The first 4 KiB of an error response are stored with the attempt.
     ///
     /// If the URL contains a secret, set VTQ_URL instead, because `ps` shows command lines.
     #[arg(long, group = "handler", env = "VTQ_URL", hide_env_values = true, value_name = "URL")]
@@ -173,12 +176,11 @@ pub(crate) struct StartArgs {
 
     /// How to forward the output of commands
     ///
-    /// --exec forwards standard output and standard error. --pipe forwards standard error, and with an explicit `show`
-    /// or `raw` also the log lines on standard output. The default is `show`. Use `hide` if commands
-    /// print sensitive data, and `raw` if they print colors or data for another program.
-    #[arg(long, value_enum, value_name = "MODE")]
+    /// vtq forwards the standard output and standard error of --exec and --pipe, except the replies and progress of --pipe.
+    /// Use `hide` if commands print sensitive data, and `raw` if they print colors or data for another program.
+    #[arg(long, value_enum, value_name = "MODE", default_value = "show")]
     #[arg(help_heading = "Monitoring", hide_short_help = true)]
-    pub(crate) output: Option<Output>,
+    pub(crate) output: Output,
 
     /// Exit when no message is ready or running
     ///
@@ -189,8 +191,7 @@ pub(crate) struct StartArgs {
     /// Keep reading at full speed when every attempt fails
     ///
     /// By default the circuit breaker opens, and this worker tries one message per second until one succeeds. The
-    /// breaker delays a due message by at most 10 minutes, and every failure counts as an attempt. --once implies this
-    /// flag.
+    /// breaker delays a due message by at most 10 minutes, and does not refund attempts. --once implies this flag.
     #[arg(long)]
     #[arg(help_heading = "Reading", hide_short_help = true)]
     pub(crate) no_circuit_breaker: bool,
@@ -280,10 +281,9 @@ impl StartArgs {
 }
 
 /// How to forward the output of commands.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
     /// Forward each line, with control characters escaped.
-    #[default]
     Show,
     /// Forward the output unchanged.
     Raw,

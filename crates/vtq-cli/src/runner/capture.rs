@@ -2,12 +2,16 @@
 
 mod buffer;
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use crate::args::start::Output;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
+use tokio::task::coop::unconstrained;
 use tokio::time::timeout;
 
 pub(super) use self::buffer::Buffer;
@@ -19,6 +23,13 @@ pub(super) const EOF_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest line that is buffered until it is complete. Buffering keeps concurrent commands' lines from mixing.
 const MAX_LINE: usize = 64 * 1024;
+
+const CHUNK_BYTES: usize = 8192;
+/// How much output an exited command can have left in its pipe.
+const MAX_PIPE_BYTES: usize = 1024 * 1024;
+
+/// A request to read everything that is in the pipe. It is dropped when that is done.
+type CatchUp = oneshot::Sender<()>;
 
 /// The stream of vtq to which a command's output is forwarded.
 #[derive(Debug, Clone, Copy)]
@@ -32,20 +43,22 @@ pub(super) enum Stream {
 pub(super) struct Capture {
     buffer: Arc<Mutex<Buffer>>,
     reader: JoinHandle<()>,
+    catch_ups: mpsc::UnboundedSender<CatchUp>,
 }
 
 impl Capture {
     /// Starts reading the stream.
     pub(super) fn follow(from: impl AsyncRead + Unpin + Send + 'static, to: Stream, output: Output) -> Self {
         let buffer = Arc::new(Mutex::new(Buffer::default()));
-        let shared = buffer.clone();
+        let (catch_ups, requests) = mpsc::unbounded_channel();
+        let source = Source::new(from, output, buffer.clone());
         let reader = tokio::spawn(async move {
             match to {
-                Stream::Out => read(from, tokio::io::stdout(), output, &shared).await,
-                Stream::Err => read(from, tokio::io::stderr(), output, &shared).await,
+                Stream::Out => source.forward_all(tokio::io::stdout(), requests).await,
+                Stream::Err => source.forward_all(tokio::io::stderr(), requests).await,
             }
         });
-        Self { buffer, reader }
+        Self { buffer, reader, catch_ups }
     }
 
     /// Waits for the remaining output of a command that has exited.
@@ -56,7 +69,14 @@ impl Capture {
     /// Like [`end`](Self::end), with another time limit. Returns whether the output is complete.
     pub(super) async fn end_within(&mut self, limit: Duration) -> bool {
         // A `JoinHandle` panics if it is polled again after it has completed.
-        self.reader.is_finished() || timeout(limit, &mut self.reader).await.is_ok()
+        if self.reader.is_finished() || timeout(limit, &mut self.reader).await.is_ok() {
+            return true;
+        }
+        // The last line may be a reply, which neither a busy machine nor a blocked output of vtq may hide.
+        let (request, done) = oneshot::channel();
+        let _ = self.catch_ups.send(request);
+        let _ = done.await;
+        false
     }
 
     /// Returns the error found in the output, with the head and tail of the output as its detail.
@@ -102,30 +122,84 @@ fn lock(buffer: &Mutex<Buffer>) -> MutexGuard<'_, Buffer> {
     buffer.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn read(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
+/// A command's stream, and what has been read from it.
+struct Source<R> {
+    from: R,
     output: Output,
-    buffer: &Mutex<Buffer>,
-) {
-    let mut chunk = vec![0; 8192];
-    let mut held = Vec::new();
-    while let Ok(length @ 1..) = from.read(&mut chunk).await {
-        lock(buffer).push(&chunk[..length]);
-        if output == Output::Hide {
-            continue;
-        }
-        held.extend_from_slice(&chunk[..length]);
-        let end = match output {
-            Output::Raw => held.len(),
-            _ => end_of_lines(&held, held.len() - length),
-        };
-        forward(&mut to, &held[..end], output).await;
-        held.drain(..end);
+    buffer: Arc<Mutex<Buffer>>,
+    chunk: Vec<u8>,
+    /// The bytes that have yet to be forwarded.
+    held: Vec<u8>,
+}
+
+impl<R: AsyncRead + Unpin> Source<R> {
+    fn new(from: R, output: Output, buffer: Arc<Mutex<Buffer>>) -> Self {
+        Self { from, output, buffer, chunk: vec![0; CHUNK_BYTES], held: Vec::new() }
     }
-    if !held.is_empty() {
-        held.push(b'\n');
-        forward(&mut to, &held, output).await;
+
+    async fn forward_all(
+        mut self,
+        mut to: impl AsyncWrite + Unpin,
+        mut catch_ups: mpsc::UnboundedReceiver<CatchUp>,
+    ) {
+        let output = self.output;
+        loop {
+            let searched = self.held.len();
+            tokio::select! {
+                biased;
+                Some(_request) = catch_ups.recv() => self.read_available(),
+                is_open = self.read() => if !is_open { break },
+            }
+            let lines = self.take_lines(searched);
+            if lines.is_empty() {
+                continue;
+            }
+            let mut forwarding = pin!(forward(&mut to, &lines, output));
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(_request) = catch_ups.recv() => self.read_available(),
+                    () = &mut forwarding => break,
+                }
+            }
+        }
+        if output == Output::Show && self.held.last().is_some_and(|byte| *byte != b'\n') {
+            self.held.push(b'\n');
+        }
+        if !self.held.is_empty() {
+            forward(&mut to, &self.held, output).await;
+        }
+    }
+
+    /// Reads one chunk, and returns `false` at the end.
+    ///
+    /// Cancel safe.
+    async fn read(&mut self) -> bool {
+        let Ok(length @ 1..) = self.from.read(&mut self.chunk).await else { return false };
+        lock(&self.buffer).push(&self.chunk[..length]);
+        if self.output != Output::Hide {
+            self.held.extend_from_slice(&self.chunk[..length]);
+        }
+        true
+    }
+
+    /// Reads until that would block. The limit is for a process that has left the group, and keeps writing.
+    fn read_available(&mut self) {
+        let mut context = Context::from_waker(Waker::noop());
+        for _ in 0..MAX_PIPE_BYTES / CHUNK_BYTES {
+            if pin!(unconstrained(self.read())).poll(&mut context) != Poll::Ready(true) {
+                break;
+            }
+        }
+    }
+
+    /// Takes the bytes that can be forwarded. The search for a line break skips the first `searched`.
+    fn take_lines(&mut self, searched: usize) -> Vec<u8> {
+        let end = match self.output {
+            Output::Raw => self.held.len(),
+            _ => end_of_lines(&self.held, searched),
+        };
+        self.held.drain(..end).as_slice().to_vec()
     }
 }
 
@@ -166,13 +240,14 @@ mod tests {
     async fn passed_on(pieces: &[&[u8]], output: Output) -> Vec<u8> {
         let (mut command, from) = tokio::io::duplex(8);
         let mut to = Vec::new();
-        let buffer = Mutex::new(Buffer::default());
+        let source = Source::new(from, output, Arc::default());
+        let (_, catch_ups) = mpsc::unbounded_channel();
         let write = async move {
             for piece in pieces {
                 command.write_all(piece).await.unwrap();
             }
         };
-        tokio::join!(write, read(from, &mut to, output, &buffer));
+        tokio::join!(write, source.forward_all(&mut to, catch_ups));
         to
     }
 

@@ -11,7 +11,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::sys::signal::{Signal, killpg};
@@ -45,6 +45,12 @@ impl Groups {
         for pid in live.pids.drain() {
             let _ = killpg(pid, Signal::SIGKILL);
         }
+    }
+
+    /// Returns when the guard last received a stop signal.
+    pub(super) async fn signalled_at(&self) -> Option<Instant> {
+        let answer = self.lock().guard.as_mut()?.signalled_at();
+        answer.await
     }
 
     /// Starts a command under the lock, so that [`kill_all`](Self::kill_all) cannot miss the new group. The lock also keeps
@@ -136,6 +142,10 @@ impl Program {
 
     pub(super) fn line(&self) -> &str {
         &self.line
+    }
+
+    pub(super) fn groups(&self) -> &Groups {
+        &self.groups
     }
 
     /// Builds the command. The caller adds its environment and its standard streams.

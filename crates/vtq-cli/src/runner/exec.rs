@@ -8,8 +8,8 @@ use serde_json::value::RawValue;
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
 use tokio::task::JoinSet;
-use vtq::worker::Availability;
-use vtq::{Context, Failure, Message, MessageId};
+use vtq::worker::{Availability, Outcome};
+use vtq::{Context, Failure, Message};
 
 use super::capture::{Capture, Stream, without_data};
 use super::child::{Child, Program};
@@ -18,6 +18,7 @@ use super::reply::Reply;
 use super::result::Stdout;
 use super::run_result::{self, ErrorInfo, RunResult};
 use super::shutdown::{Shutdown, is_stop_signal};
+use super::supervisor;
 use crate::args::start::Output;
 use crate::traceparent;
 
@@ -43,12 +44,20 @@ pub(super) struct Exec {
     pub(super) availability: Availability,
 }
 
+/// The output of a command that has exited.
+struct Printed {
+    out: Capture,
+    err: Capture,
+    /// Whether standard output ends with a reply. It then contains no error of its own.
+    is_reply_on_stdout: bool,
+}
+
 impl Exec {
     /// Linux limits an environment variable to 128 KiB, including its name.
     pub(super) const MAX_HEADERS_BYTES: usize = 127 * 1024;
 
     pub(super) async fn run(&self, message: Message, context: &Context) -> RunResult {
-        let id = message.id();
+        let (id, started_at) = (message.id(), Instant::now());
         let mut child = match self.start(&message, context) {
             Ok(child) => child,
             Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => {
@@ -81,25 +90,46 @@ impl Exec {
             }
         };
         tokio::join!(out.end(), err.end());
-        if context.wants_result() && status.as_ref().is_ok_and(ExitStatus::success) {
-            if out.end_within(RESULT_TIMEOUT).await {
-                collected.set_result(id);
-            } else {
-                context.reject_result("the command's output was still open after it had exited".to_owned());
-            }
-        }
-        match status {
-            Ok(status) if is_stop_signal(status) && self.shutdown.begins_soon(context).await => {
-                self.shutdown.release()
-            }
-            Ok(status) => {
-                self.report_availability(status);
-                self.classify(status, id, &out, &err)
-            }
+        let status = match status {
+            Ok(status) => status,
             Err(error) => {
-                RunResult::failed("lost", Failure::new(format!("cannot wait for the command: {error}")))
+                return RunResult::failed(
+                    "lost",
+                    Failure::new(format!("cannot wait for the command: {error}")),
+                );
             }
+        };
+        if is_stop_signal(status) && self.shutdown.begins_soon(context).await {
+            return self.shutdown.release();
         }
+        self.report_availability(status);
+        let has_result = context.wants_result() && status.success() && out.end_within(RESULT_TIMEOUT).await;
+        let reply = collected.take_reply(id);
+        let is_reply_on_stdout = reply.is_some();
+        let reply = reply.or_else(|| Reply::in_last_line(&err.last_line(), id));
+        if !status.success() || reply.as_ref().is_some_and(|reply| !reply.is_done()) {
+            return self.classify(status, reply, &Printed { out, err, is_reply_on_stdout });
+        }
+        // Many programs exit with 0 on SIGTERM without finishing their work.
+        if reply.is_none()
+            && supervisor::has_signalled(started_at, self.program.groups(), &self.shutdown, context).await
+        {
+            return self.release_after_signal(context).await;
+        }
+        if has_result {
+            collected.set_result(reply.as_ref());
+        } else if context.wants_result() {
+            context.reject_result("the command's output was still open after it had exited".to_owned());
+        }
+        RunResult::done()
+    }
+
+    /// Waits for the worker's own signal, so that this worker does not read the message again.
+    async fn release_after_signal(&self, context: &Context) -> RunResult {
+        if self.shutdown.begins_soon(context).await {
+            return self.shutdown.release();
+        }
+        RunResult::other("interrupted", Outcome::Released { reason: Some("interrupted by a signal".into()) })
     }
 
     fn start(&self, message: &Message, context: &Context) -> io::Result<Child> {
@@ -129,17 +159,11 @@ impl Exec {
         self.availability.set_error(error, Instant::now());
     }
 
-    /// Decides the outcome. A special exit code takes precedence over a reply in the last line of output. The error
-    /// details and the delay of a reply are used in either case.
-    fn classify(&self, status: ExitStatus, id: MessageId, out: &Capture, err: &Capture) -> RunResult {
-        if status.success() {
-            return RunResult::done();
-        }
-        let reply = Reply::in_last_line(&out.last_line(), id)
-            .or_else(|| Reply::in_last_line(&err.last_line(), id))
-            // A nonzero exit code overrides a `done` reply.
-            .filter(|reply| reply.outcome() != "done")
-            .unwrap_or_else(Reply::to_retry);
+    /// Decides the outcome of a command that has not succeeded. A special exit code takes precedence over the outcome in
+    /// its reply. The error details and the delay of a reply are used in either case.
+    fn classify(&self, status: ExitStatus, reply: Option<Reply>, printed: &Printed) -> RunResult {
+        // A nonzero exit code overrides a `done` reply.
+        let reply = reply.filter(|reply| !reply.is_done()).unwrap_or_else(Reply::to_retry);
         let outcome = match status.code() {
             Some(TEMPORARY) => "defer",
             Some(UNDECODABLE) => "undecodable",
@@ -147,8 +171,8 @@ impl Exec {
             _ => reply.outcome(),
         }
         .to_owned();
-        let response = self.http_response(status, id, out, err);
-        let known = response.unwrap_or_default().or(known(status, id, out, err));
+        let response = self.http_response(status, printed);
+        let known = response.unwrap_or_default().or(known(status, printed));
         let ended = |reply: Reply, known| reply.with_outcome(&outcome).ended(self.defer, known);
         ended(reply, known.clone())
             .or_else(|fault| ended(Reply::to_retry(), ErrorInfo { message: Some(fault), ..known }))
@@ -156,14 +180,9 @@ impl Exec {
     }
 
     /// Returns the response that made curl fail. Its body distinguishes errors that have the same status.
-    fn http_response(
-        &self,
-        status: ExitStatus,
-        id: MessageId,
-        out: &Capture,
-        err: &Capture,
-    ) -> Option<ErrorInfo> {
-        if status.code() != Some(curl::HTTP_ERROR) || Reply::in_last_line(&out.last_line(), id).is_some() {
+    fn http_response(&self, status: ExitStatus, printed: &Printed) -> Option<ErrorInfo> {
+        let Printed { out, err, is_reply_on_stdout } = printed;
+        if status.code() != Some(curl::HTTP_ERROR) || *is_reply_on_stdout {
             return None;
         }
         curl::Failed { command: self.program.line(), stdout: &out.text(), error: &err.error_info() }
@@ -173,11 +192,12 @@ impl Exec {
 
 /// Describes a failure from the command's exit status and standard error. Standard output is the fallback, because
 /// PHP prints fatal errors there.
-fn known(status: ExitStatus, id: MessageId, out: &Capture, err: &Capture) -> ErrorInfo {
+fn known(status: ExitStatus, printed: &Printed) -> ErrorInfo {
+    let Printed { out, err, is_reply_on_stdout } = printed;
     let (name, code) = run_result::name(status);
     let text = format!("the command ended with {name} and wrote nothing to stderr");
     let mut error_info = err.error_info();
-    if error_info.message.is_none() && Reply::in_last_line(&out.last_line(), id).is_none() {
+    if error_info.message.is_none() && !is_reply_on_stdout {
         error_info = without_data(out.error_info());
     }
     if !run_result::ended_by_itself(status) {

@@ -123,7 +123,7 @@ fn runner(
             let exec = Exec {
                 program: program(line),
                 defer: args.defer,
-                output: args.output.unwrap_or_default(),
+                output: args.output,
                 availability: Availability::default(),
                 shutdown: shutdown.clone(),
             };

@@ -8,15 +8,12 @@
 //! | `starts.rs` | backs off while new processes fail |
 //! | `process.rs` | exchanges a request and a reply with one process |
 //! | `stdin.rs` | writes a request, and tells whether it was read |
-//! | `stdout.rs`, `line.rs` | separate replies from stray output |
-//! | `log_entries.rs` | learns which log entries are replies |
-//! | `forward.rs` | forwards stray output |
+//! | `stdout.rs` | separates replies from log lines |
+//! | `forward.rs` | forwards log lines |
 //! | `group_memory.rs` | measures a process together with its descendants |
 
 mod forward;
 mod group_memory;
-mod line;
-mod log_entries;
 mod pool;
 mod process;
 mod starts;
@@ -24,19 +21,18 @@ mod stdin;
 mod stdout;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use vtq::worker::{Availability, CancelCause, Outcome};
-use vtq::{Context, Failure, Message, events};
+use vtq::worker::{Availability, Outcome};
+use vtq::{Context, Failure, Message};
 
 use self::pool::{Pool, Wanted};
 use self::process::{Exited, POLL_INTERVAL, Process, ReplyError, Request};
 pub(crate) use self::starts::WorkerControl;
 use super::child::Program;
-use super::log::{Line, Log};
+use super::log::Log;
 use super::reply;
 use super::run_result::RunResult;
 use super::shutdown::{Shutdown, is_stop_signal};
@@ -50,7 +46,6 @@ pub(super) struct Pipe {
     output: Output,
     log: Log,
     shutdown: Shutdown,
-    has_warned_of_stray_output: Arc<AtomicBool>,
 }
 
 /// What follows after a process was sent a message.
@@ -64,20 +59,15 @@ impl Pipe {
         Self {
             pool: Arc::new(Pool::new(program, args, log, WorkerControl::new(args, shutdown))),
             defer: args.defer,
-            output: args.output.unwrap_or_default(),
+            output: args.output,
             log: log.clone(),
             shutdown: shutdown.clone(),
-            has_warned_of_stray_output: Arc::default(),
         }
     }
 
     /// Returns a handler for the same command with a separate set of children.
     pub(super) fn sibling(&self) -> Self {
-        Self {
-            pool: Arc::new(self.pool.sibling()),
-            has_warned_of_stray_output: Arc::default(),
-            ..self.clone()
-        }
+        Self { pool: Arc::new(self.pool.sibling()), ..self.clone() }
     }
 
     pub(super) fn worker_control(&self) -> &WorkerControl {
@@ -120,12 +110,10 @@ impl Pipe {
         let answer = tokio::select! {
             biased;
             answer = process.ask(request) => answer,
-            cause = context.until_cancel_cause() => return Next::Return(self.cancel(process, cause, context).await),
+            cause = context.until_cancelled() => {
+                return Next::Return(RunResult::cancelled(cause, &process.stop().await));
+            }
         };
-        if process.has_hidden_output() && !self.has_warned_of_stray_output.swap(true, Ordering::Relaxed) {
-            let text = "a --pipe process wrote a non-reply line to standard output; write logs to standard error, or use --output show";
-            self.log.emit(Line::new(events::STRAY, text));
-        }
         match answer.and_then(|reply| self.result_of(&reply, context).map_err(ReplyError::Bad)) {
             Ok(result) => {
                 self.pool.put_back(process).await;
@@ -144,17 +132,6 @@ impl Pipe {
         }
     }
 
-    /// Stops the process of a cancelled attempt. The end of a drain also ends the wait of a log entry that may be the reply.
-    async fn cancel(&self, mut process: Process, cause: CancelCause, context: &Context) -> RunResult {
-        let reply = process.take_candidate().filter(|_| cause == CancelCause::Shutdown);
-        let Some(result) = reply.and_then(|reply| self.result_of(&reply, context).ok()) else {
-            return RunResult::cancelled(cause, &process.stop().await);
-        };
-        // The process may ignore the signal for its whole grace period, after which the outcome would be too late.
-        self.pool.put_back(process).await;
-        result
-    }
-
     fn result_of(&self, reply: &[u8], context: &Context) -> Result<RunResult, String> {
         reply::set_result(reply, context);
         reply::outcome(reply, context.lease().id, self.defer)
@@ -163,16 +140,11 @@ impl Pipe {
     async fn after_exit(&self, exited: Exited, context: &Context) -> Next {
         let Some(read_for) = exited.read_for else { return self.after_unread_exit(&exited, context) };
         let is_success = exited.status.is_some_and(|status| status.success());
-        if is_success && !self.shutdown.has_begun() {
-            if let Some(reply) = &exited.trailing_reply {
-                return Next::Return(self.result_of(reply, context).unwrap_or_else(bad_reply));
-            }
-            // The process may have read ahead while it exited after its last message, as Node.js does. A fresh process
-            // has not replied before, so the message is repeated only once.
-            if exited.has_replied {
-                context.excuse(read_for);
-                return Next::SendTo(Wanted::Fresh);
-            }
+        // The process may have read ahead while it exited after its last message, as Node.js does. A fresh process
+        // has not replied before, so the message is repeated only once.
+        if is_success && exited.has_replied && !self.shutdown.has_begun() {
+            context.excuse(read_for);
+            return Next::SendTo(Wanted::Fresh);
         }
         if !exited.has_replied {
             self.pool.starts.count_death();

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use vtq::Context;
 
 /// The longest line that can be a progress line, in bytes.
-pub(super) const MAX_LINE: usize = 16 * 1024;
+const MAX_LINE: usize = 16 * 1024;
 
 #[derive(Deserialize)]
 pub(super) struct Progress {

@@ -1,4 +1,8 @@
 //! The JSON lines protocol of `--pipe`: requests and replies. An `--exec` command may also print a reply.
+//!
+//! A `result` frame of the worker protocol is parsed as a reply. It has further keys, so only [`line`] rejects those.
+
+pub(super) mod line;
 
 use std::time::Duration;
 
@@ -13,7 +17,7 @@ use super::run_result::{ErrorInfo, RunResult};
 use crate::output::unquoted;
 
 /// The valid outcomes of a reply.
-pub(super) const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
+const OUTCOMES: [&str; 5] = ["done", "retry", "defer", "permanent", "undecodable"];
 
 /// The longest delay that the database accepts.
 const MAX_WAIT: Duration = Duration::from_secs(36_500 * 86_400);
@@ -66,9 +70,9 @@ pub(super) struct Reply {
     error: Option<Value>,
     #[serde(default, deserialize_with = "any_json")]
     result: Option<Box<RawValue>>,
-    /// Why the handler's return value cannot be written as JSON. It replaces `result`.
+    /// Only in a frame: why the handler's return value cannot be written as JSON. It replaces `result`.
     result_error: Option<Value>,
-    /// Whether a deferral follows an error. Any value is accepted, because a command may use this key for itself.
+    /// Only in a frame: whether a deferral follows an error.
     has_failed: Option<Value>,
 }
 
@@ -112,15 +116,20 @@ pub(super) fn parse_as<T: DeserializeOwned>(line: &[u8]) -> serde_json::Result<T
     })
 }
 
-/// Parses a reply. The error never quotes the reply, which may contain the payload.
+/// Describes an error without quoting the reply, which may contain the payload.
+fn describe(error: &serde_json::Error) -> String {
+    let column = error.column();
+    match error.classify() {
+        serde_json::error::Category::Data => {
+            format!("the reply has a missing or invalid field (column {column}): see `vtq start --help`")
+        }
+        _ => format!("the reply is not JSON (column {column})"),
+    }
+}
+
+/// Parses a reply. The error never quotes it.
 pub(super) fn outcome(line: &[u8], id: MessageId, defer: Duration) -> Result<RunResult, String> {
-    let reply = parse(line).map_err(|error| match error.classify() {
-        serde_json::error::Category::Data => format!(
-            "the reply has a missing or invalid field (column {}): see `vtq start --help`",
-            error.column()
-        ),
-        _ => format!("the reply is not JSON (column {})", error.column()),
-    })?;
+    let reply = parse(line).map_err(|error| describe(&error))?;
     if let Some(other) = reply.msg_id.filter(|other| *other != id) {
         return Err(format!("the reply is for message {other}, but the request was for message {id}"));
     }
@@ -155,17 +164,28 @@ pub(super) fn error_text(line: &[u8]) -> String {
 }
 
 impl Reply {
-    /// Parses the last line that a command printed, if it is a reply.
+    /// Parses the last line that an `--exec` command printed, if it is a reply.
     ///
-    /// Commands also print unrelated JSON. A line is a reply only if it has a valid outcome and no other message's ID.
-    pub(super) fn in_last_line(line: &[u8], id: MessageId) -> Option<Self> {
-        if !line.starts_with(b"{") {
+    /// That line may also be the command's result, so it needs a valid outcome and no other message's ID.
+    pub(super) fn in_last_line(last_line: &[u8], id: MessageId) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Named {
+            outcome: String,
+        }
+
+        if line::kind(last_line) != line::Kind::Reply {
             return None;
         }
-        let reply = parse(line).ok()?;
-        let is_reply =
-            OUTCOMES.contains(&reply.outcome.as_str()) && reply.msg_id.is_none_or(|other| other == id);
-        is_reply.then_some(reply)
+        let Named { outcome } = parse_as(last_line).ok()?;
+        if !OUTCOMES.contains(&outcome.as_str()) {
+            return None;
+        }
+        match parse(last_line) {
+            Ok(reply) => reply.msg_id.is_none_or(|other| other == id).then_some(reply),
+            Err(_) if outcome == "done" => None,
+            // The command has said that its work is not done, so a mistake in another field must not complete the job.
+            Err(error) => Some(Self { error: Some(describe(&error).into()), ..Self::to_retry() }),
+        }
     }
 
     /// Returns the default reply for a command that failed without printing one.
@@ -173,17 +193,16 @@ impl Reply {
         Self { outcome: "retry".to_owned(), ..Self::default() }
     }
 
-    pub(super) fn has_msg_id(&self) -> bool {
-        self.msg_id.is_some()
-    }
-
     pub(super) fn outcome(&self) -> &str {
         &self.outcome
     }
 
-    /// Returns the result of a `done` reply.
-    pub(super) fn into_result(self) -> Option<Box<RawValue>> {
-        self.result.filter(|_| self.outcome == "done")
+    pub(super) fn is_done(&self) -> bool {
+        self.outcome == "done"
+    }
+
+    pub(super) fn result(&self) -> Option<&RawValue> {
+        self.result.as_deref()
     }
 
     /// Overrides the reply's outcome.
@@ -284,7 +303,8 @@ mod tests {
     fn each_outcome_is_understood() {
         for line in [
             r#"{"outcome":"done"}"#,
-            r#"{"msg_id":7,"outcome":"retry","retry_after":0.5,"error":"no luck","extra":[1]}"#,
+            r#"{"msg_id":7,"outcome":"retry","retry_after":0.5,"error":"no luck"}"#,
+            r#"{"type":"result","id":3,"outcome":"done","wants_outcome":true,"overrides_timeout":true}"#,
             r#"{"outcome":"permanent","error":{"class":"KeyError","code":17,"message":"id","detail":null}}"#,
             r#"{"outcome":"undecodable"}"#,
         ] {

@@ -28,7 +28,8 @@ pub(super) fn set_from_bytes(bytes: &[u8], source: &str, context: &Context) {
     }
 }
 
-/// Passes on the progress lines in a command's standard output, and collects the rest if the sender wants a result.
+/// Passes on the progress lines in a command's standard output. It keeps the last of the other lines, and all of them if
+/// the sender wants a result.
 #[derive(Debug, Clone)]
 pub(super) struct Stdout(Arc<Mutex<Lines>>);
 
@@ -38,14 +39,20 @@ struct Lines {
     /// Each buffer is cut off one byte above the limit for a result.
     all: Vec<u8>,
     current: Vec<u8>,
-    /// The last line that is not blank.
+    /// The last line that is not blank, and where it begins in `all`.
     last: Vec<u8>,
+    last_at: usize,
 }
 
 impl Stdout {
     pub(super) fn new(context: &Context) -> Self {
-        let lines =
-            Lines { context: context.clone(), all: Vec::new(), current: Vec::new(), last: Vec::new() };
+        let lines = Lines {
+            context: context.clone(),
+            all: Vec::new(),
+            current: Vec::new(),
+            last: Vec::new(),
+            last_at: 0,
+        };
         Self(Arc::new(Mutex::new(lines)))
     }
 
@@ -58,12 +65,21 @@ impl Stdout {
         InspectReader::new(from, move |chunk: &[u8]| stdout.lock().push(chunk))
     }
 
-    /// Sets the result of a command that has succeeded. A reply in the last line takes precedence over the other output.
-    pub(super) fn set_result(&self, id: MessageId) {
-        let mut lines = self.lock();
+    /// Returns the reply in the last line of a command that has exited, and removes that line from its result.
+    pub(super) fn take_reply(&self, id: MessageId) -> Option<Reply> {
+        let lines = &mut *self.lock();
         lines.end_line();
-        match Reply::in_last_line(&lines.last, id).and_then(Reply::into_result) {
-            Some(result) => lines.context.set_result(&result),
+        let reply = Reply::in_last_line(&lines.last, id)?;
+        lines.all.truncate(lines.last_at);
+        Some(reply)
+    }
+
+    /// Sets the result of a command that has succeeded. The result in its reply takes precedence over its other output.
+    pub(super) fn set_result(&self, reply: Option<&Reply>) {
+        let lines = &mut *self.lock();
+        lines.end_line();
+        match reply.and_then(Reply::result) {
+            Some(result) => lines.context.set_result(result),
             None => set_from_bytes(&lines.all, "the command's output", &lines.context),
         }
     }
@@ -75,9 +91,8 @@ impl Stdout {
 
 impl Lines {
     fn push(&mut self, chunk: &[u8]) {
-        let limit = if self.context.wants_result() { MAX_RESULT_BYTES } else { progress::MAX_LINE };
         for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
-            append(&mut self.current, piece, limit);
+            append(&mut self.current, piece);
             if piece.ends_with(b"\n") {
                 self.end_line();
             }
@@ -85,19 +100,23 @@ impl Lines {
     }
 
     fn end_line(&mut self) {
-        if !progress::report(&self.current, &self.context) && self.context.wants_result() {
-            append(&mut self.all, &self.current, MAX_RESULT_BYTES);
+        if !progress::report(&self.current, &self.context) {
+            let begins_at = self.all.len();
+            if self.context.wants_result() {
+                append(&mut self.all, &self.current);
+            }
             if !self.current.trim_ascii().is_empty() {
                 std::mem::swap(&mut self.last, &mut self.current);
+                self.last_at = begins_at;
             }
         }
         self.current.clear();
     }
 }
 
-/// Appends bytes until the buffer is one byte longer than `limit`.
-fn append(buffer: &mut Vec<u8>, bytes: &[u8], limit: usize) {
-    buffer.extend_from_slice(&bytes[..bytes.len().min(limit + 1 - buffer.len())]);
+/// Appends bytes until the buffer is one byte longer than a result may be.
+fn append(buffer: &mut Vec<u8>, bytes: &[u8]) {
+    buffer.extend_from_slice(&bytes[..bytes.len().min(MAX_RESULT_BYTES + 1 - buffer.len())]);
 }
 
 #[cfg(test)]
@@ -112,7 +131,8 @@ mod tests {
         let delivery = Delivery::of(&());
         let stdout = Stdout::new(&delivery.context());
         output.as_bytes().chunks(size).for_each(|chunk| stdout.lock().push(chunk));
-        stdout.set_result(1);
+        let reply = stdout.take_reply(1);
+        stdout.set_result(reply.as_ref());
         delivery.result()
     }
 
@@ -129,6 +149,12 @@ mod tests {
             (
                 "{\"progress\": {\"percent\": 1}, \"id\": 2}".to_owned(),
                 Some(json!({"progress": {"percent": 1}, "id": 2})),
+            ),
+            ("{\"a\": 1}\n\n{\"outcome\": \"done\"}\n".to_owned(), Some(json!({"a": 1}))),
+            (format!("{{\"outcome\": \"done\"}}\n{progress}"), None),
+            (
+                "{\"outcome\": \"done\", \"result\": 7, \"order\": 2}".to_owned(),
+                Some(json!({"outcome": "done", "result": 7, "order": 2})),
             ),
             ("{\"progress\": {}}".to_owned(), Some(json!({"progress": {}}))),
         ] {

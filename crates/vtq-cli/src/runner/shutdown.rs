@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
@@ -25,23 +25,27 @@ const STOP_SIGNALS: [Signal; 3] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGH
 /// Whether the worker is stopping, and how many attempts that has interrupted. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Shutdown {
-    has_begun: watch::Sender<bool>,
+    begun_at: watch::Sender<Option<Instant>>,
     interrupted: Arc<AtomicU64>,
 }
 
 impl Shutdown {
     pub(crate) fn begin(&self) {
-        self.has_begun.send_replace(true);
+        self.begun_at.send_modify(|at| *at = at.or(Some(Instant::now())));
     }
 
     pub(super) fn has_begun(&self) -> bool {
-        *self.has_begun.borrow()
+        self.begun_at().is_some()
+    }
+
+    pub(super) fn begun_at(&self) -> Option<Instant> {
+        *self.begun_at.borrow()
     }
 
     /// Completes when the shutdown has begun.
     pub(crate) async fn begun(&self) {
         // This cannot fail, because `self` keeps the channel open.
-        let _ = self.has_begun.subscribe().wait_for(|has_begun| *has_begun).await;
+        let _ = self.begun_at.subscribe().wait_for(Option::is_some).await;
     }
 
     /// Returns whether the shutdown has begun or begins within [`SIGNAL_DELAY`].

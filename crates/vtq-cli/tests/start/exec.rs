@@ -83,9 +83,9 @@ async fn command_gets_the_payload_and_its_metadata() {
 
     let read = |id: i64, what: &str| fs::read_to_string(world.path(&format!("{id}.{what}"))).unwrap();
     assert_eq!(read(id, "body"), format!("{body}\n"));
-    assert_eq!(read(id, "env"), "q 1 1 5 {\"trace\": \"ü\"}\n");
+    assert_eq!(read(id, "env"), "q 1 1 10 {\"trace\": \"ü\"}\n");
     assert_eq!(read(bare, "body"), "null\n");
-    assert_eq!(read(bare, "env"), "q 1 1 5 {}\n");
+    assert_eq!(read(bare, "env"), "q 1 1 10 {}\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,10 @@
-//! What a failed command of `--exec` says of its failure, in its own words or in a reply.
+//! How an `--exec` command reports a failure, in its own words or in a reply.
 
-use crate::worker::World;
+use std::process::Stdio;
+
+use vtq_tests::wait_until;
+
+use crate::worker::{LIMIT, World};
 
 /// Nothing is tried again while the others still run.
 const PATIENT: &str = r#"{"backoff": {"kind": "fixed", "base": 3600, "jitter": "none"}}"#;
@@ -113,26 +117,74 @@ async fn last_line_of_a_failed_command_may_be_a_reply() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reply_decides_at_exit_code_0() {
+    let world = World::with_options(PATIENT).await;
+    for descriptor in [1, 2] {
+        let mut cases = Vec::new();
+        for (reply, outcome, text) in [
+            (r#"{"outcome":"retry","retry_after":600,"error":"card declined"}"#, "failed", "card declined"),
+            (r#"{"outcome":"defer","delay":600,"reason":"bank closed"}"#, "deferred", "bank closed"),
+            (r#"{"outcome":"permanent","error":"no such order"}"#, "permanent", "no such order"),
+            (r#"{"outcome":"undecodable","error":"no amount"}"#, "undecodable", "no amount"),
+            (r#"{"outcome":"retry","retry_after":"60"}"#, "failed", "invalid field"),
+            (r#"{"outcome":"defer","delay":-1}"#, "deferred", "delay must be"),
+        ] {
+            cases.push((send_with_output(&world, "1", reply).await, outcome, text));
+        }
+
+        let progress = r#"echo '{"progress":{"percent":100}}'"#;
+        world
+            .once(&["--exec", &format!("echo hello; cat output-$VTQ_MSG_ID >&{descriptor}; {progress}")])
+            .await;
+
+        for (id, outcome, text) in cases {
+            let attempt = world.attempt(id).await;
+            assert_eq!(attempt["outcome"], outcome, "{attempt}");
+            assert!(attempt.to_string().contains(text), "{attempt}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reply_is_found_while_nothing_reads_the_output_of_the_worker() {
+    let world = World::new().await;
+    let id = world.send("1").await;
+    // The output fills the worker's pipe, and the rest of it fits into the command's.
+    let command = r#"yes 'resizing an image' | head -n 6000; echo '{"outcome":"permanent"}'"#;
+
+    let mut command = world.command(&["--queues", "q", "--exec", command]);
+    let mut worker = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    wait_until(LIMIT, "the outcome", async || world.count("vtq.q").await == 0).await;
+    worker.kill().unwrap();
+    worker.wait().unwrap();
+
+    assert_eq!(world.fate(id).await, "dead");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn output_that_happens_to_be_json_is_not_a_reply() {
     let world = World::with_options(PATIENT).await;
-    let done = send_with_output(&world, "0", r#"{"outcome": "retry"}"#).await;
-    let mut failed = Vec::new();
+    let (mut done, mut failed) = (Vec::new(), Vec::new());
     for line in [
         r#"{"outcome":"declined","retry_after":5000}"#,
         r#"{"retry_after":5000,"error":"x"}"#,
         r#"{"outcome":"permanent","msg_id":99}"#,
         r#"{"outcome":"done"}"#,
+        r#"{"level":"info","msg":"reminder planned","outcome":"defer"}"#,
+        r#"sent {"outcome":"permanent"}"#,
         r#"["outcome","permanent"]"#,
         "{",
     ] {
+        done.push(send_with_output(&world, "0", line).await);
         failed.push(send_with_output(&world, "1", line).await);
     }
 
-    // Exit code 0 means done whatever is printed.
     let handler = "cat output-$VTQ_MSG_ID; exit $(cat)";
     world.once(&["--exec", handler, "--output", "hide"]).await;
 
-    assert_eq!(world.fate(done).await, "done");
+    for id in done {
+        assert_eq!(world.fate(id).await, "done", "{id}");
+    }
     for id in failed {
         world.assert_due(id, 2_000, 3_600).await;
         assert_eq!(world.attempt(id).await["error_class"], "exit 1");

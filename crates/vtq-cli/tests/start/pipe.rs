@@ -86,7 +86,7 @@ async fn input_line_contains_the_exact_payload() {
 
     let line = fs::read_to_string(world.path("line")).unwrap();
     let start = format!(
-        r#"{{"msg_id":{id},"read_ct":1,"attempt":1,"max_attempts":5,"queue":"q","headers":{{"k": [1]}},"message":"#
+        r#"{{"msg_id":{id},"read_ct":1,"attempt":1,"max_attempts":10,"queue":"q","headers":{{"k": [1]}},"message":"#
     );
     assert_eq!(line, format!("{start}{body}}}"));
 }
@@ -154,7 +154,7 @@ async fn bad_reply_fails_the_message_and_stops_the_child() {
     let world = World::with_options(r#"{"backoff": {"base": 1000, "max": 1000}}"#).await;
     let mut ids = Vec::new();
     for reply in [
-        "{'outcome': 'retry', 'error': 'S3CRET'}",
+        r#"{"outcome":"retry","retry_after":"S3CRET"}"#,
         r#"{"outcome":"done","msg_id":77}"#,
         r#"{"outcome":"S3CRET"}"#,
     ] {
@@ -175,22 +175,6 @@ async fn bad_reply_fails_the_message_and_stops_the_child() {
     for pid in pids {
         wait_for_end(&pid).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn stray_line_does_not_hide_the_reply_after_it() {
-    let world = World::new().await;
-    let ids = [world.send("1").await, world.send("2").await];
-
-    let child = r#"while read -r line; do echo S3CRET; echo; echo '{"outcome":"done"}'; done"#;
-    let mut command = world.command(&["--queues", "q: 1", "--once", "--pipe", child]);
-    let ended = Worker::start(&mut command).ended().await;
-
-    for id in ids {
-        assert_eq!(world.fate(id).await, "done", "{}", ended.stderr);
-    }
-    assert_eq!(ended.stderr.matches("write logs to standard error").count(), 1, "{}", ended.stderr);
-    assert!(!ended.stderr.contains("S3CRET"), "{}", ended.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,10 +3,11 @@
 use std::sync::mpsc;
 use std::thread;
 
-use nix::sys::signal::{Signal, killpg};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use vtq_tests::wait_until;
 
-use crate::worker::{Worker, World, wait_for_end};
+use crate::worker::{LIMIT, Worker, World, wait_for_end};
 
 /// Reads its message first. The worker replaces a `--pipe` process that exits before it has received one.
 const SLEEP: &str = "read -r line; echo $$ >> pids; while :; do sleep 0.05; done";
@@ -65,6 +66,100 @@ async fn signal_to_all_processes_releases_the_message_in_either_order() {
     }
 }
 
+/// Starts a worker, and returns it with the process ID of its command, which reacts to SIGTERM with `trap`.
+async fn start_with_trap(world: &World, trap: &str) -> (Worker, String) {
+    std::fs::write(world.path("pids"), "").unwrap();
+    let command = format!("stop() {{ {trap}; }}; trap stop TERM; {SLEEP}");
+    let worker = world.start(&["--exec", &command]);
+    let child = world.wait_for_words("pids", 1).await.remove(0);
+    // The guard must have set its trap.
+    let status = format!("/proc/{}/status", worker.guard());
+    let catches_sigterm = || {
+        let status = std::fs::read_to_string(&status).unwrap();
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:\t")).unwrap();
+        u64::from_str_radix(mask, 16).unwrap() & 1 << (Signal::SIGTERM as u64 - 1) != 0
+    };
+    wait_until(LIMIT, "the guard's trap", async || catches_sigterm()).await;
+    (worker, child)
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Process {
+    Worker,
+    Guard,
+    Command,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exit_code_0_after_a_signal_to_all_processes_releases_the_message_in_any_order() {
+    use Process::{Command, Guard, Worker};
+    let world = World::with_options(r#"{"max_attempts": 1}"#).await;
+    let id = world.send("1").await;
+    for (order, cleanup) in [
+        ([Worker, Guard, Command], ":"),
+        ([Worker, Command, Guard], ":"),
+        ([Guard, Worker, Command], ":"),
+        ([Guard, Command, Worker], ":"),
+        ([Command, Worker, Guard], "until [ -e signalled ]; do sleep 0.02; done"),
+        ([Command, Guard, Worker], "until [ -e signalled ]; do sleep 0.02; done"),
+    ] {
+        let _ = std::fs::remove_file(world.path("signalled"));
+        let (worker, child) = start_with_trap(&world, &format!("{cleanup}; exit 0")).await;
+        let guard = worker.guard();
+
+        // The command exits as soon as it and one other process have their signals.
+        for (position, process) in order.into_iter().enumerate() {
+            match process {
+                Worker => {
+                    worker.signal(Signal::SIGTERM);
+                    worker.says("SIGTERM: stopping").await;
+                }
+                Guard => kill(guard, Signal::SIGTERM).unwrap(),
+                Command => signal_group(&child, Signal::SIGTERM),
+            }
+            if position == 1 && !matches!(order[2], Command) {
+                std::fs::write(world.path("signalled"), "").unwrap();
+                wait_for_end(&child).await;
+            }
+        }
+
+        assert_released(&world, worker, id).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reply_decides_after_a_signal_to_all_processes() {
+    let world = World::new().await;
+    for (outcome, fate) in [("done", "done"), ("permanent", "dead")] {
+        let id = world.send("1").await;
+        let (worker, child) =
+            start_with_trap(&world, &format!(r#"echo '{{"outcome":"{outcome}"}}'; exit 0"#)).await;
+
+        kill(worker.guard(), Signal::SIGTERM).unwrap();
+        worker.signal(Signal::SIGTERM);
+        signal_group(&child, Signal::SIGTERM);
+
+        assert_eq!(worker.ended().await.code, Some(0));
+        assert_eq!(world.fate(id).await, fate);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signalled_guard_still_kills_the_commands_of_a_killed_worker() {
+    let world = World::new().await;
+    world.send("1").await;
+    let (worker, child) = start_with_trap(&world, ":").await;
+    let guard = worker.guard();
+
+    // The guard handles its signal when nothing reads its report.
+    kill(guard, Signal::SIGSTOP).unwrap();
+    kill(guard, Signal::SIGTERM).unwrap();
+    drop(worker);
+    let _ = kill(guard, Signal::SIGCONT);
+
+    wait_for_end(&child).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_to_the_handler_alone_is_a_failure() {
     let run = async |kind| {
@@ -101,7 +196,7 @@ async fn receiver_that_disconnects_during_a_shutdown_releases_the_message() {
     let worker = world.start(&["--url", &format!("http://{}/", listener.local_addr().unwrap())]);
     let (accepted, connections) = mpsc::channel();
     thread::spawn(move || accepted.send(listener.accept().unwrap()));
-    let connection = connections.recv_timeout(crate::worker::LIMIT).unwrap();
+    let connection = connections.recv_timeout(LIMIT).unwrap();
     worker.signal(Signal::SIGTERM);
     worker.says("stopping: reading no more messages").await;
 

@@ -34,6 +34,8 @@ async fn output_of_exec_is_the_result() {
         5) echo 'no such order' >&2; exit 100;;
         6) head -c 2000000 /dev/zero | tr '\0' x;;
         7) printf '\377';;
+        8) echo '[8]'; echo; echo '{"outcome": "done"}';;
+        9) echo '{"outcome": "permanent", "error": "card declined"}';;
     esac"#;
     let _worker = world.start(&["--output", "hide", "--exec", script]);
 
@@ -45,6 +47,8 @@ async fn output_of_exec_is_the_result() {
         ("5", 1, "", "q/5: the message was dead-lettered (permanent_failure): no such order"),
         ("6", 1, "", "the message is done, but the command's output exceeds the limit of 1048576 bytes"),
         ("7", 1, "", "the message is done, but the command's output is not UTF-8"),
+        ("8", 0, "[8]\n", ""),
+        ("9", 1, "", "q/9: the message was dead-lettered (permanent_failure): card declined"),
     ] {
         let sent = send_and_wait(&world, payload).await;
         assert_eq!(code_and_output(&sent), (code, output), "{sent:?}");

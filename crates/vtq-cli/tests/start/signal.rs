@@ -5,7 +5,6 @@ use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use vtq_tests::{own_cluster, wait_until};
 
 use crate::worker::{LIMIT, Worker, World, wait_for_end};
@@ -123,25 +122,13 @@ async fn commands_are_killed_when_their_worker_is_killed() {
     }
 }
 
-/// The shell that ends the commands of a worker, by the name that it has among the processes.
-fn guard_of(worker: &str) -> Option<Pid> {
-    let of = |pid: &str, file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
-    let processes = fs::read_dir("/proc").unwrap().flatten();
-    let mut pids = processes.filter_map(|entry| entry.file_name().into_string().ok());
-    let guard = pids.find(|pid| {
-        of(pid, "status").contains(&format!("PPid:\t{worker}\n")) && of(pid, "cmdline").contains("vtq-guard")
-    })?;
-    guard.parse().ok().map(Pid::from_raw)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_guard_is_replaced_by_one_that_tracks_all_commands() {
     let world = World::new().await;
     world.send("1").await;
-    let worker =
-        world.start(&["--exec", "read -r _; echo $PPID > worker; sleep 1000 & echo $$ $! >> pids; wait"]);
+    let worker = world.start(&["--exec", "read -r _; sleep 1000 & echo $$ $! >> pids; wait"]);
     world.wait_for_words("pids", 2).await;
-    let guard = guard_of(&world.words("worker")[0]).expect("a guard");
+    let guard = worker.guard();
 
     kill(guard, Signal::SIGKILL).unwrap();
     wait_for_end(&guard.to_string()).await;

@@ -173,6 +173,18 @@ impl Worker {
         Pid::from_raw(self.process.id().try_into().unwrap())
     }
 
+    /// Returns the process ID of `vtq-guard`, which starts with the first command.
+    pub(crate) fn guard(&self) -> Pid {
+        let of =
+            |pid: &str, file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+        let parent = format!("PPid:\t{}\n", self.pid());
+        let processes = fs::read_dir("/proc").unwrap().flatten();
+        let mut pids = processes.filter_map(|entry| entry.file_name().into_string().ok());
+        let guard =
+            pids.find(|pid| of(pid, "status").contains(&parent) && of(pid, "cmdline").contains("vtq-guard"));
+        Pid::from_raw(guard.expect("a guard").parse().unwrap())
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         kill(self.pid(), signal).unwrap();
     }

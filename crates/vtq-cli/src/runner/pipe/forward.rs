@@ -17,11 +17,9 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    /// Returns `None` unless the user has asked for output. A malformed reply may quote a payload.
-    pub(super) fn new(output: Option<Output>) -> Option<Self> {
-        let output = output.filter(|output| *output != Output::Hide)?;
+    pub(super) fn new(output: Output) -> Self {
         let (writer, reader) = duplex(BUFFER_BYTES);
-        Some(Self { pending: VecDeque::new(), writer, capture: Capture::follow(reader, Stream::Out, output) })
+        Self { pending: VecDeque::new(), writer, capture: Capture::follow(reader, Stream::Out, output) }
     }
 
     pub(super) fn push(&mut self, line: &[u8]) {
@@ -38,9 +36,9 @@ impl Forwarder {
     }
 
     /// Waits until the last lines are printed.
-    pub(super) async fn end(mut self) {
+    pub(super) async fn end(&mut self) {
         self.flush().await;
-        drop(self.writer);
+        let _ = self.writer.shutdown().await;
         self.capture.end().await;
     }
 }

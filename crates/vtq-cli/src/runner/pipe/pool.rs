@@ -10,7 +10,6 @@ use tokio::time::timeout_at;
 use tokio_util::task::TaskTracker;
 use vtq::events;
 
-use super::log_entries::LogEntries;
 use super::process::Process;
 use super::starts::{Starts, WorkerControl};
 use super::stdout::IdleState;
@@ -38,8 +37,7 @@ pub(super) struct Pool {
 #[derive(Debug, Clone)]
 struct Settings {
     program: Program,
-    output: Option<Output>,
-    log_entries: LogEntries,
+    output: Output,
     max_jobs: Option<u64>,
     max_memory_mb: Option<u64>,
     log: Log,
@@ -55,17 +53,7 @@ struct State {
 impl Pool {
     pub(super) fn new(program: Program, args: &StartArgs, log: &Log, worker: WorkerControl) -> Self {
         let StartArgs { output, max_jobs, max_memory_mb, .. } = *args;
-        Self::empty(
-            Settings {
-                program,
-                output,
-                log_entries: LogEntries::default(),
-                max_jobs,
-                max_memory_mb,
-                log: log.clone(),
-            },
-            worker,
-        )
+        Self::empty(Settings { program, output, max_jobs, max_memory_mb, log: log.clone() }, worker)
     }
 
     pub(super) fn sibling(&self) -> Self {
@@ -103,12 +91,7 @@ impl Pool {
         if let Some(exit) = predecessor {
             let _ = exit.await;
         }
-        Process::start(
-            &self.settings.program,
-            self.settings.output,
-            self.settings.log_entries.clone(),
-            self.starts.clone(),
-        )
+        Process::start(&self.settings.program, self.settings.output, self.starts.clone())
     }
 
     async fn take_idle(&self) -> Option<Process> {

@@ -10,8 +10,6 @@ use vtq::Context;
 use vtq::events;
 
 use super::group_memory::GroupMemory;
-use super::line::{self, Keys};
-use super::log_entries::{CANDIDATE_TIMEOUT, Candidate, Event, LogEntries, Verdict};
 use super::starts::{Started, Starts};
 use super::stdin::Stdin;
 use super::stdout::{IdleState, MAX_REPLY, Printed, Stdout};
@@ -30,7 +28,7 @@ const OUTPUT_INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 /// No process is stopped sooner than this after a request, because it is probably about to read it.
 const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// If no reply follows stray output within this time, that output may have been meant as the reply. A first reply
+/// If no reply follows other output within this time, that output may have been meant as the reply. A first reply
 /// that takes this long may be in a buffer.
 const REPLY_OVERDUE: Duration = Duration::from_secs(10);
 /// How long a child may take to exit after its input is closed.
@@ -40,8 +38,10 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCHED_REPLIES: u64 = 10;
 const EXTRA_OUTPUT_TIMEOUT: Duration = Duration::from_millis(1);
 
-const NO_REPLY: &str = "the --pipe process has written to standard output, but has not replied; \
-    a reply is a JSON object with \"outcome\", on one line of its own";
+/// How many characters of an extra key a hint quotes.
+const MAX_KEY_CHARS: usize = 64;
+
+const NO_REPLY: &str = "the --pipe process has written to standard output, but has not replied";
 const NO_OUTPUT: &str = "the --pipe command has not replied yet; the job may just be slow, but if it has finished, \
     check that the handler and every other program of its pipeline flush standard output after each line";
 const LONG_REQUEST: &str = "the request is longer than 64 KiB, which is the default limit of some line readers, \
@@ -72,6 +72,7 @@ pub(super) struct Process {
     starts: Arc<Starts>,
     started: Option<Started>,
     has_warned: bool,
+    has_warned_of_key: bool,
     exchange: Exchange,
 }
 
@@ -82,12 +83,8 @@ struct Exchange {
     /// When the request was last known to be unread.
     unread_at: Instant,
     is_read: bool,
-    /// When the process last printed something, until that output has been examined for a trailing reply.
-    printed_at: Option<Instant>,
     /// When the process was sent SIGTERM, because it had not read the request.
     terminated_at: Option<Instant>,
-    trailing_reply: Option<Vec<u8>>,
-    candidate: Option<Candidate>,
     request_bytes: usize,
 }
 
@@ -112,8 +109,6 @@ pub(super) struct Exited {
     pub(super) read_for: Option<Duration>,
     /// How long the request was unread, if the process was stopped for that reason.
     pub(super) stalled_for: Option<Duration>,
-    /// The reply with which its output ended, if that was not on a line of its own.
-    pub(super) trailing_reply: Option<Vec<u8>>,
     /// The error in its output.
     pub(super) printed: ErrorInfo,
     request_bytes: usize,
@@ -131,26 +126,12 @@ impl Request<'_> {
 impl Exchange {
     fn new(request_bytes: usize) -> Self {
         let now = Instant::now();
-        Self {
-            sent_at: now,
-            unread_at: now,
-            is_read: false,
-            printed_at: None,
-            terminated_at: None,
-            trailing_reply: None,
-            candidate: None,
-            request_bytes,
-        }
+        Self { sent_at: now, unread_at: now, is_read: false, terminated_at: None, request_bytes }
     }
 }
 
 impl Process {
-    pub(super) fn start(
-        program: &Program,
-        output: Option<Output>,
-        log_entries: LogEntries,
-        starts: Arc<Starts>,
-    ) -> io::Result<Self> {
+    pub(super) fn start(program: &Program, output: Output, starts: Arc<Starts>) -> io::Result<Self> {
         let spawned_at = Instant::now();
         let (stdin, for_process) = Stdin::new()?;
         let mut child = program
@@ -161,13 +142,14 @@ impl Process {
             memory: GroupMemory::new(child.pid()),
             child,
             stdin,
-            stdout: Stdout::new(stdout, output, log_entries),
-            stderr: Capture::follow(stderr, Stream::Err, output.unwrap_or_default()),
+            stdout: Stdout::new(stdout, output),
+            stderr: Capture::follow(stderr, Stream::Err, output),
             reply_ct: 0,
             spawned_at,
             starts,
             started: None,
             has_warned: false,
+            has_warned_of_key: false,
             exchange: Exchange::new(0),
         })
     }
@@ -176,12 +158,8 @@ impl Process {
         self.child.pid()
     }
 
-    pub(super) fn has_hidden_output(&self) -> bool {
-        self.stdout.has_hidden_output
-    }
-
     pub(super) fn is_reusable(&self) -> bool {
-        self.stdin.is_open() && self.exchange.terminated_at.is_none()
+        self.exchange.terminated_at.is_none()
     }
 
     /// Checks whether the process can take another message, and discards its earlier output.
@@ -211,93 +189,25 @@ impl Process {
             tokio::select! {
                 biased;
                 written = self.stdin.write(request.line), if !is_written => written.map_err(|_| ReplyError::Gone)?,
-                () = &mut check => {
-                    reply = reply.or_else(|| self.check_candidate());
-                    check.set(sleep(self.check(request).await?));
-                }
-                printed = self.stdout.read(Some(request.context)) => reply = reply.or(self.receive(printed, request).await?),
+                () = &mut check => check.set(sleep(self.check(request).await?)),
+                printed = self.stdout.read(Some(request.context)) => reply = reply.or(self.receive(printed, request.context)?),
             }
         }
     }
 
     /// Returns the reply, if that is what the process has printed.
-    async fn receive(
-        &mut self,
-        printed: Printed,
-        request: &Request<'_>,
-    ) -> Result<Option<Vec<u8>>, ReplyError> {
+    fn receive(&mut self, printed: Printed, context: &Context) -> Result<Option<Vec<u8>>, ReplyError> {
         match printed {
             Printed::Reply(reply) => {
-                self.set_read(request.context);
-                if let Some(candidate) = self.exchange.candidate.take() {
-                    self.stdout.log_entries.after_reply(&candidate, line::kind(&reply));
-                }
+                self.set_read(context);
                 Ok(Some(reply))
-            }
-            Printed::Candidate(keys, line) => {
-                if self.has_read(request.context) {
-                    self.hold_candidate(keys, line, request.context);
-                }
-                Ok(None)
             }
             Printed::OversizedReply => {
                 Err(ReplyError::Bad(format!("the reply is longer than {MAX_REPLY} bytes")))
             }
-            Printed::Other => {
-                self.exchange.printed_at = Some(Instant::now());
-                Ok(None)
-            }
-            Printed::End if self.exchange.candidate.is_some() => {
-                let has_crashed = self.verdict(Event::End) == Some(Verdict::ReplyUnlessCrashed)
-                    && self.wait().await.is_some_and(|status| !status.success());
-                if has_crashed { Err(ReplyError::Gone) } else { Ok(self.accept_candidate()) }
-            }
-            Printed::End => {
-                if self.stdin.is_open() {
-                    self.exchange.trailing_reply = self.trailing_reply(request);
-                }
-                Err(ReplyError::Gone)
-            }
+            Printed::Other => Ok(None),
+            Printed::End => Err(ReplyError::Gone),
         }
-    }
-
-    fn hold_candidate(&mut self, keys: Keys, line: Vec<u8>, context: &Context) {
-        let mut candidate = Candidate::new(keys, line, context.lease().id, Instant::now());
-        match &self.exchange.candidate {
-            // The handler may have finished in time.
-            None => context.excuse(CANDIDATE_TIMEOUT + OUTPUT_INTERVAL),
-            Some(earlier) => self.stdout.log_entries.replace(earlier, &mut candidate),
-        }
-        self.exchange.candidate = Some(candidate);
-    }
-
-    /// Returns `None` if there is no candidate.
-    fn verdict(&self, event: Event) -> Option<Verdict> {
-        Some(self.stdout.log_entries.verdict(self.exchange.candidate.as_ref()?, event, self.stdin.is_open()))
-    }
-
-    /// Closes the input if no reply has followed the candidate. Returns the candidate if that has no effect either.
-    fn check_candidate(&mut self) -> Option<Vec<u8>> {
-        let verdict = self.verdict(Event::Silence { until: Instant::now() })?;
-        if verdict != Verdict::Wait {
-            self.stdin.close();
-        }
-        if verdict == Verdict::Reply { self.accept_candidate() } else { None }
-    }
-
-    /// Returns a candidate that counts as the reply at the end of a drain, and then closes the input.
-    pub(super) fn take_candidate(&mut self) -> Option<Vec<u8>> {
-        let verdict = self.verdict(Event::DrainEnd)?;
-        let candidate = self.exchange.candidate.take_if(|_| verdict == Verdict::Reply)?;
-        self.stdin.close();
-        Some(candidate.line)
-    }
-
-    fn accept_candidate(&mut self) -> Option<Vec<u8>> {
-        let candidate = self.exchange.candidate.take()?;
-        self.stdout.log_entries.accept(&candidate, self.stdin.is_open());
-        self.stdin.close();
-        Some(candidate.line)
     }
 
     /// Applies the time limits, and returns the time until the next check.
@@ -358,32 +268,33 @@ impl Process {
         if since.is_none_or(|at| at.elapsed() < REPLY_OVERDUE) {
             return;
         }
-        if !std::mem::replace(&mut self.has_warned, true) {
-            request.log_about(events::REPLY_OVERDUE, NO_REPLY);
-        }
-        // The last line is either a reply after a log fragment, or a log line that quotes a reply. The end of the input
-        // shows which: a process that has finished exits, and one that is still working replies.
-        let is_silent = self.exchange.printed_at.take_if(|at| at.elapsed() >= REPLY_OVERDUE).is_some();
-        if is_silent && let Some(reply) = self.trailing_reply(request) {
-            self.exchange.trailing_reply = Some(reply);
-            self.stdin.close();
+        // An earlier slow job must not use up the warning that names a key.
+        let has_warned = match self.stdout.extra_key {
+            Some(_) => &mut self.has_warned_of_key,
+            None => &mut self.has_warned,
+        };
+        if !std::mem::replace(has_warned, true) {
+            request.log_about(events::REPLY_OVERDUE, &self.no_reply_hint());
         }
     }
 
-    fn trailing_reply(&self, request: &Request<'_>) -> Option<Vec<u8>> {
-        let reply = line::trailing_reply(self.stdout.last_stray_line(), request.context.lease().id)?;
-        // A payload that the handler has logged must never decide the outcome.
-        let may_be_payload = String::from_utf8_lossy(request.line).contains("outcome");
-        (!may_be_payload).then(|| reply.to_vec())
+    /// Explains why the output so far is not a reply.
+    fn no_reply_hint(&self) -> String {
+        match &self.stdout.extra_key {
+            Some(key) => format!(
+                "{NO_REPLY}; a line with \"outcome\" counts as a log line, because no reply has the key \"{key:.MAX_KEY_CHARS$}\""
+            ),
+            None => format!("{NO_REPLY}; a reply is a JSON object with \"outcome\", on one line of its own"),
+        }
     }
 
     /// Stops a busy process, whose late reply would be mistaken for the next one. Returns its standard error for this
     /// message, with a hint if it may have tried to reply.
     pub(super) async fn stop(mut self) -> String {
         let hint = match self.stdout.unanswered_since {
-            Some(_) => NO_REPLY,
-            None if self.starts.has_replies() => "",
-            None => NO_OUTPUT,
+            Some(_) => self.no_reply_hint(),
+            None if self.starts.has_replies() => String::new(),
+            None => NO_OUTPUT.to_owned(),
         };
         let _ = self.stdout.drain_during(self.child.stop()).await;
         let _ = tokio::join!(self.stderr.end(), timeout(EOF_TIMEOUT, self.stdout.end()));
@@ -419,7 +330,6 @@ impl Process {
             has_replied: self.reply_ct > 0,
             read_for: self.has_read(context).then_some(ran),
             stalled_for: self.exchange.terminated_at.map(|at| at - self.exchange.sent_at),
-            trailing_reply: self.exchange.trailing_reply,
             request_bytes: self.exchange.request_bytes,
             printed: in_stderr.unwrap_or_else(|| self.stdout.error_info()),
         }

@@ -56,10 +56,6 @@ impl Stdin {
     pub(super) fn close(&mut self) {
         self.writer = None;
     }
-
-    pub(super) fn is_open(&self) -> bool {
-        self.writer.is_some()
-    }
 }
 
 #[cfg(test)]

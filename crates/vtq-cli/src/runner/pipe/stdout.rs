@@ -1,4 +1,4 @@
-//! The standard output of a `--pipe` process, which contains replies, progress and stray output.
+//! The standard output of a `--pipe` process, which contains replies, progress and log lines.
 
 use std::time::{Duration, Instant};
 
@@ -10,11 +10,10 @@ use tokio::time::timeout_at;
 use vtq::Context;
 
 use super::forward::Forwarder;
-use super::line::{self, Keys, Kind};
-use super::log_entries::{LogEntries, Meaning};
 use crate::args::start::Output;
 use crate::runner::capture::{Buffer, error_in, without_data};
 use crate::runner::progress;
+use crate::runner::reply::line::{self, Kind};
 use crate::runner::run_result::ErrorInfo;
 
 /// The maximum size of a reply in bytes, so that a misbehaving child cannot exhaust the memory. It is
@@ -32,15 +31,12 @@ pub(super) struct Stdout {
     is_truncated: bool,
     /// The number of bytes consumed since the last request.
     position: u64,
-    /// Whether the process has ever printed stray output that was not forwarded.
-    pub(super) has_hidden_output: bool,
-    forwarder: Option<Forwarder>,
-    pub(super) log_entries: LogEntries,
-    /// The stray output for the current message. PHP prints fatal errors there.
-    stray: Option<Box<Buffer>>,
-    /// The last line, if it was stray output.
-    last_stray_line: Vec<u8>,
-    /// When output first arrived after the request, or after the last progress line.
+    forwarder: Forwarder,
+    /// The log lines for the current message. PHP prints fatal errors there.
+    logged: Option<Box<Buffer>>,
+    /// The key that has kept the latest object with `outcome` from being the reply.
+    pub(super) extra_key: Option<String>,
+    /// When output first arrived after the request or the last progress line, or when an extra key first did.
     pub(super) unanswered_since: Option<Instant>,
 }
 
@@ -48,10 +44,8 @@ pub(super) struct Stdout {
 #[derive(Debug)]
 pub(super) enum Printed {
     Reply(Vec<u8>),
-    /// A log entry that may be the reply.
-    Candidate(Keys, Vec<u8>),
     OversizedReply,
-    /// Progress, stray output, or a part of a line.
+    /// Progress, a log line, or a part of a line.
     Other,
     End,
 }
@@ -69,17 +63,15 @@ pub(super) enum IdleState {
 }
 
 impl Stdout {
-    pub(super) fn new(stdout: ChildStdout, output: Option<Output>, log_entries: LogEntries) -> Self {
+    pub(super) fn new(stdout: ChildStdout, output: Output) -> Self {
         Self {
             reader: BufReader::new(stdout),
             line: Vec::new(),
             is_truncated: false,
             position: 0,
-            has_hidden_output: false,
             forwarder: Forwarder::new(output),
-            log_entries,
-            stray: None,
-            last_stray_line: Vec::new(),
+            logged: None,
+            extra_key: None,
             unanswered_since: None,
         }
     }
@@ -94,16 +86,17 @@ impl Stdout {
             yield_now().await;
         }
         let Ok(chunk @ [_, ..]) = self.reader.fill_buf().await else {
-            self.end_stray_line();
-            return Printed::End;
+            // The last line needs no newline.
+            return if self.line.is_empty() { Printed::End } else { self.end_line(context) };
         };
         let length = chunk.iter().position(|byte| *byte == b'\n').map_or(chunk.len(), |at| at + 1);
         let length = length.min(MAX_REPLY - self.line.len());
         self.line.extend_from_slice(&chunk[..length]);
+        if !chunk[..length].trim_ascii().is_empty() {
+            self.unanswered_since.get_or_insert_with(Instant::now);
+        }
         self.reader.consume(length);
         self.position += length as u64;
-        self.unanswered_since.get_or_insert_with(Instant::now);
-        self.last_stray_line.clear();
 
         if self.line.ends_with(b"\n") {
             self.end_line(context)
@@ -116,69 +109,53 @@ impl Stdout {
 
     fn end_line(&mut self, context: Option<&Context>) -> Printed {
         if std::mem::take(&mut self.is_truncated) {
-            self.end_stray_line();
+            self.log_line();
+        } else if self.line.trim_ascii().is_empty() {
+            self.line.clear();
         } else if context.is_some_and(|context| progress::report(&self.line, context)) {
             self.line.clear();
             self.unanswered_since = None;
         } else {
             match line::kind(&self.line) {
-                Kind::Reply => {
-                    self.log_entries.note_plain_reply();
-                    return Printed::Reply(std::mem::take(&mut self.line));
-                }
-                Kind::LogEntry(keys) => return self.end_log_entry(keys),
-                Kind::Other => self.end_stray_line(),
+                Kind::Reply => return Printed::Reply(std::mem::take(&mut self.line)),
+                Kind::ExtraKey(key) => self.note_extra_key(key),
+                Kind::Other => {}
             }
+            self.log_line();
         }
         Printed::Other
     }
 
-    fn end_log_entry(&mut self, keys: Keys) -> Printed {
-        let meaning = self.log_entries.meaning(keys);
-        if meaning == Some(Meaning::Log) {
-            self.end_stray_line();
-            return Printed::Other;
+    fn note_extra_key(&mut self, key: String) {
+        if self.extra_key.replace(key).is_none() {
+            self.unanswered_since = Some(Instant::now());
         }
-        let line = std::mem::take(&mut self.line);
-        if let Some(forwarder) = &mut self.forwarder {
-            forwarder.push(&line);
-        }
-        if meaning.is_some() { Printed::Reply(line) } else { Printed::Candidate(keys, line) }
     }
 
     /// Forwards the lines that have been read.
     ///
     /// Cancel safe.
     pub(super) async fn flush(&mut self) {
-        if let Some(forwarder) = &mut self.forwarder {
-            forwarder.flush().await;
-        }
+        self.forwarder.flush().await;
     }
 
     /// Reads and forwards the remaining output of a process that has exited.
     pub(super) async fn end(&mut self) {
         self.drain().await;
-        if let Some(forwarder) = self.forwarder.take() {
-            forwarder.end().await;
-        }
+        self.forwarder.end().await;
     }
 
     fn truncate_line(&mut self) -> Printed {
         let is_reply = !self.is_truncated && line::begins_like_reply(&self.line);
         self.is_truncated = true;
-        self.end_stray_line();
+        self.log_line();
         if is_reply { Printed::OversizedReply } else { Printed::Other }
     }
 
-    fn end_stray_line(&mut self) {
-        if !self.line.is_empty() {
-            match &mut self.forwarder {
-                Some(forwarder) => forwarder.push(&self.line),
-                None => self.has_hidden_output = true,
-            }
-            self.stray.get_or_insert_default().push(&self.line);
-            self.last_stray_line = std::mem::take(&mut self.line);
-        }
+    fn log_line(&mut self) {
+        let line = std::mem::take(&mut self.line);
+        self.forwarder.push(&line);
+        self.logged.get_or_insert_default().push(&line);
     }
 
     /// Discards what the process has printed so far, so that none of it belongs to the next message.
@@ -200,14 +177,13 @@ impl Stdout {
             match printed {
                 Printed::Reply(_) | Printed::OversizedReply => return IdleState::ExtraReply,
                 Printed::End => return IdleState::Gone,
-                Printed::Candidate(keys, _) => self.log_entries.learn(keys, Meaning::Log),
                 Printed::Other => {}
             }
         }
         self.flush().await;
         self.position = 0;
-        self.stray = None;
-        self.last_stray_line = Vec::new();
+        self.logged = None;
+        self.extra_key = None;
         self.unanswered_since = None;
         IdleState::Waiting
     }
@@ -225,12 +201,8 @@ impl Stdout {
         while !matches!(self.read(None).await, Printed::End) {}
     }
 
-    pub(super) fn last_stray_line(&self) -> &[u8] {
-        &self.last_stray_line
-    }
-
-    /// Returns the error found in the stray output.
+    /// Returns the error found in the log lines.
     pub(super) fn error_info(&mut self) -> ErrorInfo {
-        self.stray.as_deref_mut().map(error_in).map(without_data).unwrap_or_default()
+        self.logged.as_deref_mut().map(error_in).map(without_data).unwrap_or_default()
     }
 }

@@ -9,6 +9,8 @@ use vtq_tests::wait_until;
 use super::{DONE, ONE_ATTEMPT, in_one_slot, serving, with_messages};
 use crate::worker::{LIMIT, World};
 
+const HIDE: [&str; 2] = ["--output", "hide"];
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_webhook_arrives_once_and_equal_at_a_handler_that_logs_it() {
     let world = World::with_options(ONE_ATTEMPT).await;
@@ -29,10 +31,12 @@ async fn each_webhook_arrives_once_and_equal_at_a_handler_that_logs_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_lines_before_and_after_a_reply_are_skipped_and_hidden() {
+async fn log_lines_before_and_after_a_reply_are_printed() {
     let world = with_messages(ONE_ATTEMPT, 3).await;
     let text = br#"{"level":30,"time":1,"msg":"S3CRET"}
 {"level":30,"outcome":"sent"}
+{"outcome":"permanent","event":"download"}
+{'outcome': 'permanent'}
 {"note":"n","percent":5}
 {"progress":{"percent":5},"level":30}
 {"progress":{"percent":5}}
@@ -50,7 +54,12 @@ upstream said {"outcome":"permanent"}
 
     assert_eq!(world.count("vtq.q_archive").await, 3, "{}", ended.stderr);
     assert_eq!(world.words("pids").len(), 1);
-    assert!(!format!("{ended:?}").contains("S3CRET"), "{ended:?}");
+    // The progress line counts as a log line while the process has no message.
+    for line in String::from_utf8_lossy(text).lines().filter(|line| *line != r#"{"progress":{"percent":5}}"#)
+    {
+        assert_eq!(ended.stdout.lines().filter(|printed| *printed == line).count(), 6, "{line}");
+    }
+    assert!(!ended.stderr.contains("S3CRET"), "{}", ended.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -82,7 +91,7 @@ async fn oversized_line_fails_the_attempt_only_if_it_is_a_reply() {
     for (beginning, fate) in [(r#"{"msg":"#, "done"), (r#"{"outcome":"done","result":"#, "dead")] {
         let id = world.send("1").await;
 
-        in_one_slot(&world, &serving(&format!(r#"printf '{beginning}"%17000000s"}}\n' x"#)), &[]).await;
+        in_one_slot(&world, &serving(&format!(r#"printf '{beginning}"%17000000s"}}\n' x"#)), &HIDE).await;
 
         assert_eq!(world.fate(id).await, fate);
     }
@@ -94,7 +103,7 @@ async fn output_without_a_reply_times_out_with_a_hint() {
     for work in [r#"echo '{"status":"ok"}'"#, "yes \"$line\"", "cat /dev/zero"] {
         let id = world.send("1").await;
 
-        in_one_slot(&world, &format!("while read -r line; do {work}; done"), &[]).await;
+        in_one_slot(&world, &format!("while read -r line; do {work}; done"), &HIDE).await;
 
         let attempt = world.attempt(id).await;
         assert_eq!(attempt["outcome"], "timed_out", "{work}");
@@ -104,18 +113,21 @@ async fn output_without_a_reply_times_out_with_a_hint() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overdue_reply_is_a_warning_and_still_decides_the_outcome() {
-    let run = async |work| {
+    let run = async |work, hint| {
         let world = with_messages(ONE_ATTEMPT, 1).await;
         let worker = world.start(&["--pipe", &serving(work)]);
         worker.says("q/1: the --pipe process has written to standard output").await;
+        worker.says(hint).await;
         fs::write(world.path("go"), "").unwrap();
         wait_until(LIMIT, work, async || world.fate(1).await == "done").await;
     };
+    let wait = "until [ -e go ]; do sleep 0.2; done";
+    let after_text = format!(r#"printf working...; echo '{{"outcome":"permanent"}}'; {wait}"#);
+    let with_extra_key = format!(r#"echo '{{"outcome":"permanent","took_ms":7}}'; {wait}"#);
 
     tokio::join!(
-        run("echo working; until [ -e go ]; do sleep 0.2; done"),
-        run(r#"echo 'upstream said {"outcome":"permanent"}'; read -r end_of_input"#),
-        run("printf working..."),
+        run(after_text.as_str(), "on one line of its own"),
+        run(with_extra_key.as_str(), r#"no reply has the key "took_ms""#),
     );
 }
 
@@ -145,73 +157,62 @@ async fn only_a_handler_that_has_never_replied_gets_one_hint_and_its_jobs_contin
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reply_at_the_end_of_the_last_line_counts_unless_it_may_be_the_payload() {
+async fn last_line_before_an_exit_is_a_reply_only_if_it_has_nothing_else() {
     let world = World::with_options(ONE_ATTEMPT).await;
-    let plain = world.send("1").await;
-    let like_reply = world.send(r#"{"outcome":"done"}"#).await;
+    for (output, fate) in [
+        (r#"{"outcome":"done"}"#, "done"),
+        (r#"working...\n{"outcome":"done"}\n"#, "done"),
+        (r#"working...{"outcome":"done"}\n"#, "dead"),
+        (r#"{"level":"INFO","outcome":"done"}\n"#, "dead"),
+    ] {
+        let id = world.send("1").await;
 
-    in_one_slot(&world, &format!("read -r line; printf 'working on '; {DONE}"), &[]).await;
+        in_one_slot(&world, &format!("read -r line; printf '{output}'"), &[]).await;
 
-    assert_eq!(world.fate(plain).await, "done");
-    assert_eq!(world.fate(like_reply).await, "dead");
+        assert_eq!(world.fate(id).await, fate, "{output}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_lines_are_forwarded_when_the_user_asks_for_output() {
+async fn log_lines_are_printed_like_the_output_of_exec_and_empty_lines_are_not() {
     let world = World::new().await;
-    let handler = format!("{}; echo end", serving(r"printf '\033a\n'"));
-    for (mode, expected) in [("raw", "\x1ba\nend\n"), ("show", "\\u001ba\nend\n"), ("hide", "")] {
+    let handler = format!("{}; printf end", serving(r"printf '\033a\n\n'"));
+    for (args, expected) in
+        [(&[][..], "\\u001ba\nend\n"), (&["--output", "raw"], "\x1ba\nend"), (&["--output", "hide"], "")]
+    {
         world.send("1").await;
 
-        let ended = in_one_slot(&world, &handler, &["--output", mode]).await;
+        let ended = in_one_slot(&world, &handler, args).await;
 
         assert_eq!(ended.stdout, expected, "{}", ended.stderr);
     }
 }
 
-const LOG_DONE: &str = r#"echo '{"level":"INFO","outcome":"done"}'"#;
-
 #[tokio::test(flavor = "multi_thread")]
-async fn log_entry_with_an_outcome_is_not_taken_for_the_reply() {
-    let reply = r#"echo "{\"outcome\":\"permanent\",\"error\":\"$(wc -l < runs)\"}""#;
-    let run = async |work: String| {
-        let world = with_messages(ONE_ATTEMPT, 3).await;
-        in_one_slot(&world, &format!("while read -r line; do echo >> runs; {work}; done"), &[]).await;
-        assert_eq!(world.count("vtq.q_attempts WHERE error_message = msg_id::text").await, 3, "{work}");
-    };
+async fn log_line_with_an_outcome_does_not_decide_the_job() {
+    let world = with_messages(ONE_ATTEMPT, 3).await;
+    let handler = r#"while read -r line; do case $line in
+        *'"message":0'*) echo '{"event":"download","msg_id":1,"outcome":"done"}'; outcome=permanent;;
+        *'"message":1'*) echo '{"event":"email","outcome":"success"}'; outcome=done;;
+        *) echo "{'step': 'resize', 'outcome': 'done'}"; outcome=done;;
+    esac; echo "{\"outcome\":\"$outcome\"}"; done"#;
 
-    tokio::join!(
-        run(format!("{LOG_DONE}; sleep 0.1; {reply}")),
-        run(format!("{LOG_DONE}; mkdir first && sleep 3.5; {reply}")),
-        run(format!("{reply}; sleep 0.1; {LOG_DONE}")),
-    );
+    let ended = in_one_slot(&world, handler, &[]).await;
+
+    assert_eq!([world.fate(1).await, world.fate(2).await, world.fate(3).await], ["dead", "done", "done"]);
+    assert_eq!(world.words("pids").len(), 1, "{}", ended.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn handler_that_replies_through_its_logger_is_restarted_only_once() {
-    let run = async |handler: String| {
-        let world = with_messages(r#"{"max_attempts": 1, "timeout": 2}"#, 5).await;
-        let ended = in_one_slot(&world, &handler, &[]).await;
-        assert_eq!(world.count("vtq.q_archive").await, 5, "{}", ended.stderr);
-        assert_eq!(world.words("pids").len(), 2);
-    };
-    let with_id = r#"echo "${line%%,*}"',"level":30,"outcome":"done"}'"#;
+async fn end_of_a_drain_releases_a_job_that_has_logged_an_outcome() {
+    let world = with_messages(ONE_ATTEMPT, 1).await;
+    let handler = r#"read -r line; echo '{"level":30,"outcome":"done"}'; echo yes > logged; exec sleep 1000"#;
+    let worker = world.start(&["--pipe", handler, "--drain-timeout", "200ms"]);
+    world.wait_for_words("logged", 1).await;
 
-    tokio::join!(
-        run(format!("while read -r line; do {LOG_DONE}; done")),
-        run(format!("while read -r line; do {with_id}; done; sleep 1000")),
-    );
-}
+    worker.signal(Signal::SIGTERM);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn log_entry_of_a_failure_does_not_hide_a_later_reply_with_the_same_keys() {
-    let world = with_messages(r#"{"max_attempts": 1, "timeout": 5}"#, 3).await;
-    let failure = r#"echo '{"level":"WARN","outcome":"retry"}'; echo '{"outcome":"retry"}'"#;
-    let handler = format!("while read -r line; do if mkdir first; then {failure}; else {LOG_DONE}; fi; done");
-
-    let ended = in_one_slot(&world, &handler, &[]).await;
-
-    assert_eq!(world.count("vtq.q_archive").await, 2, "{}", ended.stderr);
+    assert_eq!((worker.ended().await.code, world.count("vtq.q").await), (Some(3), 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -246,60 +247,4 @@ async fn errors_suggest_an_unflushed_reply_and_a_line_limit() {
         let attempt = world.attempt(id).await;
         assert!(attempt[column].as_str().unwrap().contains(hint), "{attempt}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn log_entry_does_not_complete_a_job_whose_process_then_crashes() {
-    let world = World::with_options(ONE_ATTEMPT).await;
-    for (code, fate) in [(1, "dead"), (0, "done")] {
-        let id = world.send("1").await;
-
-        in_one_slot(&world, &format!("read -r line; {LOG_DONE}; exit {code}"), &[]).await;
-
-        assert_eq!(world.fate(id).await, fate);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn end_of_a_drain_accepts_a_reply_that_came_through_a_logger() {
-    let run = async |outcome: &str, table: &str| {
-        let world = with_messages(ONE_ATTEMPT, 1).await;
-        let reply = format!(r#"echo '{{"level":30,"outcome":"{outcome}"}}'"#);
-        let handler = format!("while read -r line; do {reply}; done; echo yes > closed; exec sleep 1000");
-        let worker = world.start(&["--pipe", &handler, "--drain-timeout", "1s"]);
-        world.wait_for_words("closed", 1).await;
-
-        worker.signal(Signal::SIGTERM);
-
-        let ended = worker.ended().await;
-        assert_eq!((ended.code, world.count(table).await), (Some(0), 1), "{}", ended.stderr);
-    };
-
-    tokio::join!(run("done", "vtq.q_archive"), run("retry", "vtq.q_dlq"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn end_of_a_drain_releases_a_first_job_that_has_logged_the_outcome_of_a_step() {
-    let world = with_messages(ONE_ATTEMPT, 1).await;
-    let handler = r#"read -r line; echo '{"level":30,"msg":"download","outcome":"done"}'
-        echo yes > logged; exec sleep 1000"#;
-    let worker = world.start(&["--pipe", handler, "--drain-timeout", "1s"]);
-    world.wait_for_words("logged", 1).await;
-
-    worker.signal(Signal::SIGTERM);
-
-    assert_eq!((worker.ended().await.code, world.count("vtq.q").await), (Some(3), 1));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn end_of_a_drain_ignores_a_log_entry_of_a_handler_with_plain_replies() {
-    let world = with_messages(r#"{"max_in_flight": 1}"#, 2).await;
-    let handler = r#"read -r line; echo '{"outcome":"done"}'
-        read -r line; echo '{"level":30,"outcome":"done"}'; echo yes > logged; exec sleep 1000"#;
-    let worker = world.start(&["--pipe", handler, "--drain-timeout", "1s"]);
-    world.wait_for_words("logged", 1).await;
-
-    worker.signal(Signal::SIGTERM);
-
-    assert_eq!((worker.ended().await.code, world.count("vtq.q").await), (Some(3), 1));
 }
