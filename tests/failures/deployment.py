@@ -23,7 +23,11 @@ from worker import freeze
 
 # A wait only ends a case that is stuck, so the limit is generous even for a busy machine.
 WAIT_LIMIT = 400
+# The default attempts of a job last about 20 minutes.
+DRAIN_LIMIT = 1500
 STREAM_INTERVAL = 0.5
+# With these options, a job that always fails is dead-lettered after 15 s.
+SHORT_RETRIES = ("--max-attempts", "5", "--backoff-base", "1s")
 
 
 @dataclass(frozen=True)
@@ -36,8 +40,8 @@ class Site:
     messages: Path
 
 
-def until(what: str, is_so: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_LIMIT
+def until(what: str, is_so: Callable[[], object], limit: float = WAIT_LIMIT) -> None:
+    deadline = time.monotonic() + limit
     while not is_so():
         if time.monotonic() > deadline:
             raise Unfinished(f"waited in vain for {what}")
@@ -133,7 +137,7 @@ class Deployment(ExitStack):
             sender.join()
 
     def drain(self) -> None:
-        until("the queue to drain", lambda: self.count("hooks") == 0)
+        until("the queue to drain", lambda: self.count("hooks") == 0, DRAIN_LIMIT)
 
     def dead_letters(self) -> dict[str, str]:
         """Returns the cause of each dead letter by its canonical payload."""

@@ -5,11 +5,11 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable
 
 from callers import visible_part
-from deployment import Deployment, until
+from deployment import SHORT_RETRIES, Deployment, until
 from errors import EXPIRED_TOKEN, LASTING, UNAVAILABLE, Error
 from service import Service, canonical
 
-SHORTER_TIMES = ("--backoff-base", "1s", "--timeout", "10s")
+SHORTER_TIMES = (*SHORT_RETRIES, "--timeout", "10s")
 PACE = ("--rate", "50/s", "--max-failures", "5")
 JOBS_PER_ERROR = 5
 # A paced retry of an unfixed bug must stop within this many messages.

@@ -30,9 +30,14 @@ ROOT = Path(__file__).resolve().parents[2]
 SAMPLE = ROOT / "crates/vtq-cli/src/cmd/demo/sample.ndjson"
 ROW = "{:<20} {:<12} {:>5} {:>10} {:>5} {:>9} {:>5}  {}"
 CONNECTIONS_PER_CASE = 25
+# The first seven cases mostly wait, for up to 20 minutes. The others run beside them, ten at a time.
+PARALLEL = 17
 
 # Each scenario, and the workers that run it. The longest come first.
 SCENARIOS = {
+    "long-outage": (trouble.long_outage, MAIN_CALLERS),
+    "long-outage-busy": (trouble.long_outage_busy, ("url",)),
+    "throttled-backlog": (trouble.throttled_backlog, ("url",)),
     "expired-token": (incidents.expired_token, MAIN_CALLERS),
     "webhooks": (trouble.webhooks, ("url",)),
     "many-errors": (incidents.many_errors, ALL_CALLERS),
@@ -102,7 +107,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--worker", nargs="+", default=["*"], metavar="GLOB", help=", ".join(ALL_CALLERS))
     parser.add_argument("--messages", type=Path, default=messages, help="an NDJSON file for the scenario webhooks")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000), help="the seed of an earlier run")
-    parser.add_argument("--parallel", type=int, default=10, help="the number of concurrent cases (default: 10)")
+    parser.add_argument("--parallel", type=int, default=PARALLEL, help=f"concurrent cases (default: {PARALLEL})")
     parser.add_argument("--rust-worker", type=Path, default=rust_worker, help="a build of tests/examples/hooks.rs")
     parser.add_argument("--tree", type=Path, default=ROOT, help="the checkout of the Python and TypeScript packages")
     arguments = parser.parse_args()

@@ -16,7 +16,6 @@ from typing import Any, Self
 from errors import CLOSED, HANG, NOT_HTTP, RATE_LIMITED, UNAVAILABLE, Error
 
 FAILURE_RATE = 0.03
-DEFAULT_ATTEMPTS = 5
 
 
 @dataclass(frozen=True)
@@ -119,9 +118,7 @@ class Service:
         return RATE_LIMITED if self.windows[window] > self.rate_limit.requests else None
 
     def own_error(self, payload: str, random: Random) -> Error | None:
-        # A rate limit can use up all attempts but the last. No queue could save a job that then fails at random.
-        is_spared = self.rate_limit is not None and len(self.history[payload]) == DEFAULT_ATTEMPTS - 1
-        return UNAVAILABLE if random.random() < self.failure_rate and not is_spared else self.bugs.get(payload)
+        return UNAVAILABLE if random.random() < self.failure_rate else self.bugs.get(payload)
 
     def announce_wait(self, payload: str, now: float) -> str:
         end = (now // self.rate_limit.seconds + 1) * self.rate_limit.seconds
