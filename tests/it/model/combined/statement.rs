@@ -366,6 +366,9 @@ impl Statement {
                     format!(r#""back_off", "error": "error", "wait": {}"#, delay * 3600)
                 }
                 Outcome::Fail(delay) => format!(r#""fail", "error": "error", "wait": {}"#, delay * 3600),
+                Outcome::Defer(delay) if delay > 0 && id % 2 == 0 => {
+                    format!(r#""throttle", "error": "error", "wait": {}"#, delay * 3600)
+                }
                 Outcome::Defer(delay) => format!(r#""defer", "wait": {}"#, delay * 3600),
                 _ => r#""dead_letter", "reason": "permanent_failure""#.to_owned(),
             };
