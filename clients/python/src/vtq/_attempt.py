@@ -57,8 +57,7 @@ def failed(ctx: Context, error: BaseException, *, is_decoding: bool = False) -> 
     ctx._error = error = error if ctx._fatal is None else ctx._fatal
     if steps := vars(ctx).get("_steps"):
         steps.warn_if_stuck()
-    outcome = _outcome.of_error(ctx, error, is_decoding=is_decoding)
-    return json.dumps({"type": "result", "id": ctx._frame["id"], **outcome})
+    return _result(ctx, _outcome.of_error(ctx, error, is_decoding=is_decoding))
 
 
 def reporter(hooks: Hooks, job: AnyJob | None, ctx: Context, outcome: Frame, wait: Wait) -> Callable[[], None] | None:
@@ -84,12 +83,19 @@ def report_invalid_result(ctx: Context, error: Exception) -> str:
 def _suspended(ctx: Context) -> str | None:
     if ctx._suspension is None:
         return None
-    return json.dumps({"type": "result", "id": ctx._frame["id"], "outcome": "suspend", **ctx._suspension})
+    return _result(ctx, {"outcome": "suspend", **ctx._suspension})
+
+
+def _result(ctx: Context, outcome: Frame) -> str:
+    if outcome["outcome"] in ("defer", "suspend") and not ctx._has_seen_cancel:
+        outcome = outcome | {"overrides_timeout": True}
+    return json.dumps({"type": "result", "id": ctx._frame["id"], **outcome})
 
 
 def _done(ctx: Context, value: object) -> str:
     # Middleware may have caught the suspension.
     ctx._raise_if_ended()
+    overrides = "" if ctx._has_seen_cancel else ',"overrides_timeout":true'
     try:
         result = ctx._result_json(value)
         suffix = "" if result is None else f',"result":{result}'
@@ -97,4 +103,4 @@ def _done(ctx: Context, value: object) -> str:
         # The handler has finished its work, so the job does not fail.
         suffix = f'{UNSTORABLE},"result_error":{json.dumps(report_invalid_result(ctx, error))}'
     suffix += ',"wants_outcome":true' if ctx._on_done else ""
-    return f'{{"type":"result","id":{ctx._frame["id"]},"outcome":"done"{suffix}}}'
+    return f'{{"type":"result","id":{ctx._frame["id"]},"outcome":"done"{overrides}{suffix}}}'

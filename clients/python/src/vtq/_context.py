@@ -51,6 +51,8 @@ class BatchSummary:
 class Context:
     """Describes the current attempt. A handler receives it if its first parameter has this type."""
 
+    _has_seen_cancel = False
+    """Whether the handler has learned of its cancellation. vtq's own checks read `_cancel_cause`, which does not set it."""
     _suspension: dict[str, Any] | None = None
     """The keys of the result frame, once a step has suspended the job."""
     _fatal: Exception | None = None
@@ -128,13 +130,17 @@ class Context:
     def cancelled(self) -> bool:
         """True after a timeout, a lost lease, or the drain timeout of a shutdown.
 
-        Returning at a shutdown completes the job. To stop unfinished work, call `raise_if_cancelled`.
+        Once it has been true, returning no longer completes the job: a timeout fails the attempt, and a shutdown
+        releases the job. So check it before each item of work, and not after the last one.
         """
-        return self._cancel_cause is not None
+        if self._cancel_cause is None:
+            return False
+        self._has_seen_cancel = True
+        return True
 
     def raise_if_cancelled(self) -> None:
         """Raises `asyncio.CancelledError` if the attempt is cancelled. Call it in long synchronous handlers."""
-        if self._cancel_cause is not None:
+        if self.cancelled:
             raise CancelledError(self._cancel_cause)
 
     def report_progress(self, percent: float | None = None, note: str | None = None) -> None:
@@ -342,7 +348,16 @@ class Context:
 
     def _cancel_nested_task(self) -> None:
         if self._nested_task:
-            self._nested_task.cancel(self._cancel_cause)
+            self._interrupt(self._nested_task)
+
+    def _interrupt(self, task: Task[Any]) -> None:
+        """Passes the cancellation to a task of the handler. Call it on that task's event loop."""
+        if task.cancel(self._cancel_cause):
+            self._has_seen_cancel = True
+
+    def _raise_if_seen_cancel(self) -> None:
+        if self._has_seen_cancel:
+            raise CancelledError(self._cancel_cause)
 
     def _cancel_if_hung(self) -> None:
         """Cancels a handler that outlasts its suspension. It may be waiting for a task that `Suspended` has ended."""

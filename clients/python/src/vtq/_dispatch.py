@@ -148,7 +148,7 @@ class Dispatcher:
     def _cancel(self, attempt_id: int, cause: str) -> None:
         ctx = self._attempts.get(attempt_id)
         # A handler that has acknowledged its job in a transaction no longer needs the lease.
-        if ctx is None or ctx.cancelled or (cause == "lease_lost" and ctx._is_acknowledged):
+        if ctx is None or ctx._cancel_cause or (cause == "lease_lost" and ctx._is_acknowledged):
             return
         if cause == "timeout":
             # Reading the source can call a module's own loader, whose failure must not end this thread.
@@ -158,7 +158,7 @@ class Dispatcher:
         if (job := self._find(ctx.queue, ctx.kind)) and job._is_async:
             # The task can be cancelled after its first step, which a second callback follows.
             with suppress(RuntimeError):
-                self._loop.call_soon_threadsafe(self._loop.call_soon, self._cancel_task, attempt_id, cause)
+                self._loop.call_soon_threadsafe(self._loop.call_soon, self._cancel_task, ctx)
 
     def _send_stack(self, attempt_id: int, ctx: Context) -> None:
         detail = ""
@@ -230,9 +230,9 @@ class Dispatcher:
             task = self._loop.create_task(self._run_on_loop(job, ctx), context=self._variables.copy())
             self.tasks[ctx._frame["id"]] = task
 
-    def _cancel_task(self, attempt_id: int, cause: str) -> None:
-        if task := self.tasks.get(attempt_id):
-            task.cancel(cause)
+    def _cancel_task(self, ctx: Context) -> None:
+        if task := self.tasks.get(ctx._frame["id"]):
+            ctx._interrupt(task)
 
     def _run_in_thread(self, job: AnyJob, ctx: Context) -> Callable[[], None]:
         return partial(self._finish, ctx, _attempt.run(self._middleware, job, ctx))
@@ -241,7 +241,7 @@ class Dispatcher:
         calls: set[Future[Any]] = set()
         _executor.calls.set(calls)
         frame = await _attempt.arun(self._middleware, job, ctx, self._await_thread, self._announce)
-        if calls and ctx.cancelled:
+        if calls and ctx._cancel_cause:
             await _executor.wait(calls)
         self.tasks.pop(ctx._frame["id"], None)
         # A job that ends the event loop cancels all tasks. Without results, the engine finds that job as after a crash.
@@ -267,7 +267,8 @@ class Dispatcher:
         return result
 
     def _finish(self, ctx: Context, frame: str) -> None:
-        if ctx._error is None and not ctx.cancelled and not ctx._on_done:
+        # The engine reports no outcome for a plain success.
+        if ctx._error is None and not ctx._has_seen_cancel and not ctx._on_done:
             self._attempts.pop(ctx._frame["id"], None)
         self._channel.send(frame)
 

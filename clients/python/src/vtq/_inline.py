@@ -133,7 +133,7 @@ class Run(Store):
         # A worker records steps outside of the handler's transactions. Repeating a request restores what a rollback has undone.
         while self._step_requests:
             await self._write(_STEP, self._step_requests.pop(0))
-        return await self._settle(ctx, f'{result[:-1]},"timed_out":true}}' if ctx.cancelled else result)
+        return await self._settle(ctx, f'{result[:-1]},"timed_out":true}}' if ctx._cancel_cause else result)
 
     async def _settle(self, ctx: Context, result: str) -> Frame:
         result = result.replace(_attempt.UNSTORABLE, "")
@@ -158,7 +158,7 @@ class Run(Store):
         def interrupt() -> None:
             if job._is_async:
                 with suppress(RuntimeError):
-                    task.get_loop().call_soon_threadsafe(task.cancel, "timeout")
+                    task.get_loop().call_soon_threadsafe(ctx._interrupt, task)
 
         with _timeout(ctx, interrupt):
             try:

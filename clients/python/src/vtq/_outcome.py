@@ -29,7 +29,7 @@ def of_error(ctx: Context, error: BaseException, *, is_decoding: bool) -> dict[s
 def is_failure(ctx: Context, error: BaseException) -> bool:
     """Returns false if the handler has only deferred its job, or has stopped because it was cancelled."""
     cause = unwrapped(error)
-    return requested_outcome(cause) != "defer" and not (ctx.cancelled and isinstance(cause, CancelledError))
+    return requested_outcome(cause) != "defer" and not (ctx._cancel_cause and isinstance(cause, CancelledError))
 
 
 def is_retried(ctx: Context, error: BaseException) -> bool:

@@ -52,7 +52,7 @@ def failure_scope(ctx: Context, error: BaseException, outcome: str) -> Iterator[
 
         scope.add_event_processor(drop_repeat)
         yield
-    if ctx.cancelled:
+    if ctx._cancel_cause:
         # The engine may kill this process next.
         sentry.flush(10)
 

@@ -30,9 +30,9 @@ class WorkerOptions(TypedDict, total=False):
     once: bool
     """Stop when no job is ready or running."""
     drain_timeout: Duration
-    """How long a shutdown waits for running handlers. The default is 30 seconds."""
+    """How long a shutdown waits for running handlers. The default is 20 seconds."""
     grace: Duration
-    """How long a handler may continue after its timeout before it counts as stuck. The default is 10 seconds."""
+    """How long a handler may continue after its timeout before it counts as stuck. The default is 5 seconds."""
     visibility_timeout: Duration
     """Overrides the queues' setting."""
     flags: Sequence[str]

@@ -33,6 +33,8 @@ __all__ = [
     "run_jobs",
 ]
 
+_DEFAULT_MAX_ATTEMPTS = 10
+
 # vtq.find returns at most 1,000 messages per call.
 _ENQUEUED = f"""
 WITH RECURSIVE a AS (SELECT * FROM jsonb_to_record($1::text::jsonb) AS a (queue text, filter jsonb)),
@@ -67,9 +69,10 @@ class FakeContext(Context):
 
     def complete(self, conn: Connection, result: object = None) -> None:
         self._result_json(result)
+        self._is_acknowledged = True
 
     async def acomplete(self, conn: Connection, result: object = None) -> None:
-        self._result_json(result)
+        self.complete(conn, result)
 
     def replay(self) -> "FakeContext":
         """Returns the context of the job's next delivery. It has the steps that this one has saved."""
@@ -86,7 +89,7 @@ class FakeContext(Context):
 def context(
     *,
     attempt: int = 1,
-    max_attempts: int = 5,
+    max_attempts: int = _DEFAULT_MAX_ATTEMPTS,
     headers: Mapping[str, Any] | None = None,
     cancelled: bool = False,
     topic: str | None = None,
@@ -95,7 +98,7 @@ def context(
     steps: Mapping[str, object] | None = None,
     timed_out: Sequence[str] = (),
 ) -> FakeContext:
-    """Returns a context that needs no database. Its `complete` method has no effect.
+    """Returns a context that needs no database. Its `complete` method writes nothing.
 
     `steps` has the values of finished steps, such as signals and the lists of children's results. Sleeps and backoffs are
     skipped, the waits in `timed_out` raise `vtq.StepTimeout`, and a wait for any other name raises `vtq.Suspended`.
@@ -116,7 +119,8 @@ def run(job: AnyJob, /, *args: Any, **kwargs: Any) -> Any:
     """Runs a handler without a database, and returns its result or raises its exception.
 
     The arguments pass through JSON, and the middleware runs. The first argument may be a `context()`. If the job has
-    `keep_result`, the result also passes through JSON.
+    `keep_result`, the result also passes through JSON. A handler that returns after it has seen its cancellation raises
+    `asyncio.CancelledError`, unless it has called `complete`.
     """
     _load(job)
     if job._app._middleware.needs_loop(job):
@@ -177,8 +181,8 @@ def run_jobs(
     skipped. A job that waits for a signal stays queued, and continues in the next call after `Job.signal`.
 
     Synchronous handlers run in this thread. After its timeout, a coroutine is cancelled, and a synchronous handler
-    fails when it returns. The writes of a failed attempt are rolled back only if a SQL error has aborted the transaction.
-    Its finished steps are kept.
+    fails if it has seen the cancellation. The writes of a failed attempt are rolled back only if a SQL error has aborted
+    the transaction. Its finished steps are kept.
     """
     return _inline.SyncRun(conn, app, queues, skip_delays, limit).run()
 
@@ -220,7 +224,7 @@ def _deliver(job: AnyJob, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tupl
     if args and isinstance(args[0], Context):
         ctx, args = args[0], args[1:]
     else:
-        ctx = context(max_attempts=job._options.get("max_attempts") or 5)
+        ctx = context(max_attempts=job._options.get("max_attempts") or _DEFAULT_MAX_ATTEMPTS)
     message = job._message(job.queue, args, kwargs)
     ctx._frame["wants_result"], ctx._encode_result = "keep_result" in message._options, job._encode_result
     membership = {BATCH_HEADER: message._options["batch_id"]} if "batch_id" in message._options else {}
@@ -235,6 +239,8 @@ def _reopen_steps(ctx: Context, error: Exception) -> None:
 
 
 def _received(job: AnyJob, ctx: Context, value: object) -> Any:
+    if not ctx._is_acknowledged:
+        ctx._raise_if_seen_cancel()
     text = ctx._result_json(value)
     return value if text is None else job._decode_result(text)
 
