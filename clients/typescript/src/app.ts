@@ -2,11 +2,12 @@ import { inspect, types } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import type { Handler, Middleware } from './chain.js';
 import type { DeclaredJob } from './declaration.js';
 import { migrate, type MigrateOptions } from './engine.js';
 import { type Part, TAKE_PART, takePart } from './handler-process.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf } from './hooks.js';
-import { Definition, type Handler, type InferSchedule, type Job, type JobOptions, type Middleware, type Owner, type Queues, type ScheduleFor } from './job.js';
+import { Definition, type InferSchedule, type Job, type JobOptions, type Owner, type Queues, type ScheduleFor } from './job.js';
 import { stringify } from './json.js';
 import { warnOnce } from './logger.js';
 import { checkOptions, type QueueOptions, type Schedule, toSql } from './options.js';
@@ -109,6 +110,9 @@ export class App {
 
   /** Adds a function that wraps every attempt. The first one added is the outermost. */
   middleware(middleware: Middleware): void {
+    if (types.isGeneratorFunction(middleware)) {
+      throw new TypeError('middleware cannot be a generator, because calling it would not run its body: use an async function that awaits next()');
+    }
     this.#middleware.push(middleware);
   }
 

@@ -1,6 +1,8 @@
 // The context that a worker passes to a handler.
 
 import { bindIfInTransaction } from './binding.js';
+import { Cancellation } from './cancellation.js';
+import type { Chain } from './chain.js';
 import { nextTurn } from './channel.js';
 import { type Connection, query } from './connection.js';
 import type { BatchSummary, Context } from './context.js';
@@ -38,7 +40,9 @@ export class Attempt implements Context {
   #steps: Steps | undefined;
   #job: { saveFailure: boolean; logger: Logger | undefined } | undefined;
   #headers: Record<string, unknown> | undefined;
+  #chain: Chain | undefined;
   #controller: AbortController | undefined;
+  #cancellation: Cancellation | undefined;
   #isAcked = false;
 
   constructor(frame: AttemptFields, send: (line: string) => void, requests: Requests) {
@@ -78,7 +82,7 @@ export class Attempt implements Context {
   }
 
   get signal(): AbortSignal {
-    return (this.#controller ??= new AbortController()).signal;
+    return this.#ownCancellation().watch();
   }
 
   get step(): StepMethods['step'] {
@@ -114,9 +118,10 @@ export class Attempt implements Context {
     return this.#steps?.fatal;
   }
 
-  /** Call it before the handler, with the settings for its steps. */
-  begin(job: { saveFailure: boolean; logger: Logger | undefined }): void {
+  /** Call it before the handler, with the settings for its steps and the chain that calls it. */
+  begin(job: { saveFailure: boolean; logger: Logger | undefined }, chain: Chain): void {
     this.#job = job;
+    this.#chain = chain;
   }
 
   /** Call it with the error that has ended the handler. */
@@ -160,12 +165,17 @@ export class Attempt implements Context {
     return this.#controller?.signal.aborted === true;
   }
 
+  get hasSeenCancel(): boolean {
+    return this.#cancellation?.isSeen === true;
+  }
+
   /** Returns whether the handler has thrown this error only because its signal was aborted. */
   isAbortion(error: unknown): boolean {
-    return this.isCancelled && [error, error instanceof Error ? error.cause : undefined].includes(this.signal.reason);
+    return this.#cancellation?.hasCaused(error) === true;
   }
 
   cancel(cause: CancelCause): void {
+    if (cause === 'shutdown' && !this.isCancelled) this.#ownCancellation().isStop = true;
     if (cause === 'timeout') this.abort(new DOMException('the attempt timed out', 'TimeoutError'));
     else if (cause !== 'lease_lost') this.abort(new DOMException('the worker is shutting down', 'AbortError'));
     // The engine sees a committed acknowledgement as a lost lease.
@@ -174,6 +184,11 @@ export class Attempt implements Context {
 
   abort(reason: Error): void {
     (this.#controller ??= new AbortController()).abort(reason);
+  }
+
+  #ownCancellation(): Cancellation {
+    this.#controller ??= new AbortController();
+    return (this.#cancellation ??= new Cancellation(this.#controller.signal));
   }
 
   #stepMethods(): StepMethods {
@@ -188,8 +203,9 @@ export class Attempt implements Context {
         };
       },
       nextTurn: () => new Promise((resolve) => nextTurn(resolve)),
-      throwIfCancelled: () => this.#controller?.signal.throwIfAborted(),
     });
+    this.#steps.cancellation = this.#ownCancellation();
+    this.#steps.abandonHandler = (error) => this.#chain?.abandon(error);
     this.#steps.saveFailure = this.#job?.saveFailure ?? true;
     this.#steps.log = new StepLog(this.#job?.logger, this);
     return this.#steps.methods;

@@ -54,7 +54,8 @@ export interface Context extends Omittable<OmittableMembers> {
   readonly batchSummary: BatchSummary | undefined;
   /**
    * Aborts when the attempt times out, the job is cancelled, the lease is lost or the drain timeout expires.
-   * Returning at a shutdown completes the job. To stop unfinished work, call `signal.throwIfAborted()`.
+   * If the handler has ever read this property, returning after the abort does not complete the job: a timeout fails the
+   * attempt, and a shutdown releases the job. To finish despite the abort, use `complete`.
    */
   readonly signal: AbortSignal;
   /**

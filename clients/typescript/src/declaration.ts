@@ -4,8 +4,9 @@ import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
+import type { Handler } from './chain.js';
 import { shareValue } from './copies.js';
-import { Definition, type Handler, type Job, type JobOptions, type Queues, type ScheduleFor } from './job.js';
+import { Definition, type Job, type JobOptions, type Queues, type ScheduleFor } from './job.js';
 import type { Json, SurvivesJson } from './payload.js';
 import { loadSentry } from './sentry.js';
 

@@ -2,6 +2,7 @@ import { AsyncResource } from 'node:async_hooks';
 
 import { Announcer } from './announcer.js';
 import { Attempt } from './attempt.js';
+import { Chain } from './chain.js';
 import type { Link } from './channel.js';
 import { AttemptError, PayloadError } from './errors.js';
 import { type Hooks, Reporter } from './hooks.js';
@@ -159,9 +160,10 @@ export class Dispatcher {
       });
       const payload: unknown = decoded instanceof Promise ? await decoded : decoded;
       isDecoded = true;
-      ctx.begin(job);
       const saveContext = (): void => void (run.scope = new AsyncResource('vtq.job'));
-      const call = (): unknown => job.run(payload, ctx, saveContext);
+      const chain = new Chain(job.functions(), payload, ctx, saveContext);
+      ctx.begin(job, chain);
+      const call = (): unknown => chain.run();
       const returned = inJobScope(sentry, ctx, () => inSendersTrace(tracing, ctx, call));
       const value = returned === undefined ? undefined : await Promise.resolve(returned);
       if (ctx.fatal) throw ctx.fatal.error;
@@ -176,8 +178,9 @@ export class Dispatcher {
       if (outcome.outcome !== 'defer' && !ctx.isSuspended && !ctx.isAbortion(error)) run.failure = { error };
     }
     outcome = ctx.suspension ?? outcome;
-    if (!outcome && !ctx.isCancelled) this.#runs.delete(id);
-    const line = outcome ? JSON.stringify({ type: 'result', id, ...outcome }) : `{"type":"result","id":${id},"outcome":"done"${result}}`;
+    // The engine reports no outcome for a plain success.
+    if (!outcome && !ctx.hasSeenCancel) this.#runs.delete(id);
+    const line = outcome ? outcomeLine(id, ctx, outcome) : doneLine(id, ctx, result);
     // `send` also schedules this turn's write, which must precede the start of the spares.
     this.#channel.send(line);
     // After a crash, a job runs again beside the culprit, which may end the process before that write.
@@ -207,6 +210,16 @@ export class Dispatcher {
       [...this.#jobs].find(([pattern, kinds]) => kinds.has(kind) && matches(pattern, queue))?.[1].get(kind)
     );
   }
+}
+
+function doneLine(id: number, ctx: Attempt, properties: string): string {
+  const overrides = ctx.hasSeenCancel ? '' : ',"overrides_timeout":true';
+  return `{"type":"result","id":${id},"outcome":"done"${overrides}${properties}}`;
+}
+
+function outcomeLine(id: number, ctx: Attempt, outcome: Outcome): string {
+  const overrides = (outcome.outcome === 'defer' || outcome.outcome === 'suspend') && !ctx.hasSeenCancel;
+  return JSON.stringify({ type: 'result', id, ...outcome, overrides_timeout: overrides || undefined });
 }
 
 /** Returns the error to report, given the one that the engine has recorded. */

@@ -1,5 +1,8 @@
 import { inspect } from 'node:util';
 
+/** The longest delay that `setTimeout` accepts. */
+export const MAX_TIMER_MS = 2 ** 31 - 1;
+
 const DAY = 86400;
 const UNITS: [names: string[], seconds: number][] = [
   [['us', 'usec', 'usecs', 'microsecond', 'microseconds'], 0.000001],

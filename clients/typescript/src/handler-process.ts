@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { Channel, nextTurn } from './channel.js';
 import { Dispatcher, loadIntegrations } from './dispatcher.js';
+import { MAX_TIMER_MS } from './duration.js';
 import { environmentOf, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
 import { reportFatalError } from './fatal.js';
@@ -42,7 +43,6 @@ export interface Description {
 /** How long open handles, such as an error tracker's last request, may delay the exit. */
 const EXIT_MS = 750;
 const KILL_MARGIN_MS = 250;
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 export async function takePart(app: Application, { role, fd, options, addresses }: Part): Promise<void> {
   if (role === 'describe') {

@@ -1,8 +1,10 @@
 // Reports the worker's events to the application: to its logger, to Sentry and to its hooks.
 
+import timers from 'node:timers';
 import { inspect, types } from 'node:util';
 
 import type { Context } from './context.js';
+import { MAX_TIMER_MS } from './duration.js';
 import { type Logger, warnOnce } from './logger.js';
 import { reportOf } from './outcome.js';
 import type { LogFrame, RecordedOutcome } from './protocol.js';
@@ -16,7 +18,7 @@ export interface Hooks {
    * A generator runs until its first `yield`, and continues after the `onShutdown` hooks.
    */
   onStartup?: ProcessHooks;
-  /** Awaited in each process that runs handlers, after its last job. Several hooks run in reverse order. */
+  /** Awaited in each process that runs handlers, after its last job, for up to the grace period. Several hooks run in reverse order. */
   onShutdown?: ProcessHooks;
   /** Receives the worker's log and each failed attempt. The default prints them on standard error. */
   logger?: Logger;
@@ -30,11 +32,14 @@ export interface Hooks {
 
 export interface Failure {
   error: unknown;
-  ctx: Context;
+  ctx: Context & { readonly isCancelled: boolean };
   outcome: RecordedOutcome;
   /** Calls the job's own final-failure handler, if it has one. */
   callJobHook?: () => unknown;
 }
+
+// Fake timers in an application's tests replace these functions.
+const { setTimeout, clearTimeout } = timers;
 
 const FLUSH_MS = 10_000;
 const FUNCTIONS = ['onReady', 'onError', 'onDeadLetter'] as const;
@@ -135,6 +140,14 @@ export class Reporter {
     for (const hook of listOf(this.#hooks.onShutdown).reverse()) await this.call('onShutdown', hook);
   }
 
+  /** Like `shutDown`, but stops waiting after a time. A hook may wait for a connection that an abandoned handler still has. */
+  async shutDownWithin(limitMs: number): Promise<void> {
+    const limit = Promise.withResolvers<never>();
+    const timer = setTimeout(limit.reject, Math.min(limitMs, MAX_TIMER_MS), new Error('it has not finished within the grace period'));
+    await this.call('onShutdown', () => Promise.race([this.shutDown(), limit.promise]));
+    clearTimeout(timer);
+  }
+
   async failed({ error, ctx, outcome, callJobHook }: Failure): Promise<void> {
     const { logger, onError, onDeadLetter } = this.#hooks;
     const { queue, kind, msgId, attempt, maxAttempts } = ctx;
@@ -153,7 +166,7 @@ export class Reporter {
       await this.call('onDeadLetter', () => onDeadLetter?.(error, ctx), ctx);
     }
     // The engine may end this process next.
-    if (ctx.signal.aborted) await this.flush();
+    if (ctx.isCancelled) await this.flush();
   }
 
   /** Waits until Sentry has sent its events. */

@@ -1,9 +1,10 @@
 export { App, type AppOptions } from './app.js';
+export type { Handler, Middleware } from './chain.js';
 export type { BatchSummary, Context } from './context.js';
 export type { MigrateOptions } from './engine.js';
 export { AttemptError, ChildFailed, type ChildFailure, Defer, EngineError, InvalidStep, LeaseLost, PermanentError, RetryAfter, StepFailed, StepTimeout, Suspended } from './errors.js';
 export type { Hooks } from './hooks.js';
-export type { Handler, JobOptions, Middleware } from './job.js';
+export type { JobOptions } from './job.js';
 export type { Logger } from './logger.js';
 export type { QueueOptions } from './options.js';
 export type { RecordedOutcome } from './protocol.js';

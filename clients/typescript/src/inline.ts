@@ -7,6 +7,7 @@ import type { App } from './app.js';
 import type { Link } from './channel.js';
 import { type Connection, executorOf, query } from './connection.js';
 import { Dispatcher, type Jobs, loadIntegrations } from './dispatcher.js';
+import { MAX_TIMER_MS } from './duration.js';
 import { withStorableText } from './json.js';
 import { checkOptions } from './options.js';
 import { reportOf } from './outcome.js';
@@ -30,7 +31,6 @@ type Settled = Pick<OutcomeFrame, 'outcome' | 'error'>;
 // Fake timers in an application's tests replace these functions.
 const { setTimeout, clearTimeout } = timers;
 
-const MAX_TIMER_MS = 2 ** 31 - 1;
 /** How long a handler may ignore its signal before the next job starts. */
 const GRACE_MS = 1000;
 /** A request without an answer would hang its handler, so the type requires all of them. */
@@ -90,6 +90,8 @@ class Runner implements Link {
   #id = 0;
   /** The job whose handler is running. */
   #job: Leased | undefined;
+  /** Whether the latest call has exceeded its timeout. */
+  #hasTimedOut = false;
   /** Resolves when all requests for steps are answered. */
   #answered = Promise.resolve();
   /** The requests of this attempt that have added a step. */
@@ -122,9 +124,10 @@ class Runner implements Link {
     });
     // A worker saves steps on another connection, so the handler's rollback must not remove them. A repetition changes nothing.
     for (const request of this.#saved.splice(0)) await query(this.#connection, STEP, [leaseOf(job), request]);
-    const { outcome, timed_out: hasTimedOut } = JSON.parse(line) as { outcome: string; timed_out?: true };
-    const hasHiddenError = isAborted && !hasTimedOut && ['done', 'defer', 'suspend'].includes(outcome);
-    const settled = await this.#settle(job, hasHiddenError ? failureLine(id, 'the handler caught an error that had aborted the transaction') : line);
+    const { outcome } = JSON.parse(line) as { outcome: string };
+    const hasHiddenError = isAborted && ['done', 'defer', 'suspend'].includes(outcome);
+    const result = hasHiddenError ? failureLine(id, 'the handler caught an error that had aborted the transaction') : line;
+    const settled = await this.#settle(job, this.#hasTimedOut ? `${result.slice(0, -1)},"timed_out":true}` : result);
     // A plain success has no hooks.
     if (outcome === 'done' && settled.outcome === 'done') this.summary.done++;
     else await this.report({ ...job, ...settled, type: 'outcome', job_id: id });
@@ -177,13 +180,13 @@ class Runner implements Link {
   #call(frame: JobFrame | OutcomeFrame, timeout: number | null): Promise<string> {
     return new Promise((resolve) => {
       let timer: NodeJS.Timeout | undefined;
-      let suffix = '}';
+      this.#hasTimedOut = false;
       this.#resolve = (line) => {
         clearTimeout(timer);
-        resolve(line.slice(0, -1) + suffix);
+        resolve(line);
       };
       const cancel = (): void => {
-        suffix = ',"timed_out":true}';
+        this.#hasTimedOut = true;
         timer = setTimeout(this.send, GRACE_MS, failureLine(frame.id, 'the handler ignored its signal'));
         this.#deliver?.([{ type: 'cancel', id: frame.id, cause: 'timeout' }]);
       };

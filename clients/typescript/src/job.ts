@@ -1,13 +1,13 @@
-import { inspect, types } from 'node:util';
+import { inspect } from 'node:util';
 
 import type { StandardSchemaV1 } from '@standard-schema/spec';
 
 import { whenReady } from './binding.js';
+import type { Functions, Handler, Middleware } from './chain.js';
 import { type Connection, executorOf } from './connection.js';
 import type { Context } from './context.js';
 import { shareClass } from './copies.js';
 import { type Duration, seconds } from './duration.js';
-import { Suspended } from './errors.js';
 import { andThen, type Eventually, mapInOrder } from './eventually.js';
 import { ambientHeaders, mergeHeaders, stringifyHeaders } from './headers.js';
 import { checkId } from './id.js';
@@ -33,14 +33,6 @@ import { type Progress, readProgress } from './progress.js';
 import { describeOptions, type Encoded, send, type Sent } from './send.js';
 import { checkSaveFailure } from './step-options.js';
 import { waitForResult } from './waiting.js';
-
-export type Handler<Payload, Result = unknown> = (payload: Payload, ctx: Context) => Result;
-
-/**
- * Wraps each attempt. `next` runs the remaining middleware and the handler. After a suspension it resolves, and `ctx.isSuspended` is true.
- * A return value other than `undefined` replaces the job's result.
- */
-export type Middleware = (ctx: Context, next: () => Promise<unknown>, payload: unknown) => unknown;
 
 export type Queues = string | readonly string[];
 
@@ -346,33 +338,10 @@ export class Definition implements Job {
     });
   }
 
-  /** Runs the middleware from `index` on, and then the handler. `saveContext` is called wherever the asynchronous context may have changed. */
-  run(payload: unknown, ctx: Context, saveContext?: () => void, index = 0): unknown {
+  /** Returns the functions that an attempt calls. */
+  functions(): Functions {
     if (!this.#handler) throw new TypeError(`job ${inspect(this.kind)} is only declared: use the job that app.handle returns`);
-    const middleware = this.#owner.middleware[index];
-    if (middleware) {
-      saveContext?.();
-      let result: unknown;
-      const next = async (): Promise<unknown> => {
-        try {
-          return (result = await this.run(payload, ctx, saveContext, index + 1));
-        } catch (error) {
-          // Middleware would log or trace it as a failure.
-          if (error instanceof Suspended) return undefined;
-          throw error;
-        }
-      };
-      return Promise.resolve(middleware(ctx, next, payload)).then((returned) => (returned === undefined ? result : returned));
-    }
-    // Middleware may run a generator. Otherwise the job would succeed without its work.
-    if (index === 0 && types.isGeneratorFunction(this.#handler)) {
-      throw new TypeError(`the handler of job ${inspect(this.kind)} is a generator, and no middleware runs its body: use an async function`);
-    }
-    try {
-      return this.#handler.call(undefined, payload, ctx);
-    } finally {
-      saveContext?.();
-    }
+    return { kind: this.kind, middleware: this.#owner.middleware, handler: this.#handler };
   }
 
   /** Calls the final-failure handler. */

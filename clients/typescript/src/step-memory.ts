@@ -32,10 +32,6 @@ export class MemoryStore implements Store {
     return Promise.resolve((name, value) => Promise.resolve({ outcome: 'saved', stored: this.save(name, 'checkpoint', 'done', value).value, xid: '' }));
   }
 
-  throwIfCancelled(): void {
-    // A test's steps run even if its signal is aborted.
-  }
-
   /** It uses no timer, because a test may have replaced all of them. */
   async nextTurn(): Promise<void> {
     for (let count = 0; count < MICROTASKS_PER_TURN; count++) await Promise.resolve();

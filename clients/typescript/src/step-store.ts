@@ -13,7 +13,6 @@ export interface Store {
   ask(request: StepRequest): Promise<Reply>;
   /** Binds the save to the connection's current transaction. */
   saverIn(connection: Connection): Promise<Save>;
-  throwIfCancelled(): void;
   /** Resolves after the handler has reacted to the promises that have settled. */
   nextTurn(): Promise<void>;
   /** Returns the ended step, if the store can end a wait without suspending the job. */

@@ -4,6 +4,8 @@ import { AssertionError } from 'node:assert';
 import { inspect, isDeepStrictEqual } from 'node:util';
 
 import type { App } from './app.js';
+import { Cancellation } from './cancellation.js';
+import { Chain } from './chain.js';
 import { type Connection, query } from './connection.js';
 import type { Context } from './context.js';
 import { Definition, type Job } from './job.js';
@@ -21,6 +23,7 @@ import type { Summary, WorkerOptions } from './worker.js';
 export { runJobs, type RunJobsOptions } from './inline.js';
 export { type TransactionOf, withRollback } from './rollback.js';
 
+const DEFAULT_MAX_ATTEMPTS = 10;
 const PAGE = 1000;
 const FIND = `SELECT f.msg_id::text AS id, f.message::text AS payload
 FROM vtq.find($1::text, $2::text::jsonb, ${PAGE}, $3::text::bigint) AS f ORDER BY f.msg_id DESC`;
@@ -35,7 +38,8 @@ const deliveries = new WeakMap<object, FakeDelivery>();
 
 /**
  * Runs a handler without a database, and returns its result or throws its error. The payload passes through JSON and
- * the schema, and the middleware runs. `overrides` replaces properties of the context, whose `complete` has no effect.
+ * the schema, and the middleware runs. `overrides` replaces properties of the context, whose `complete` writes nothing.
+ * A handler that returns after it has seen an aborted `signal` throws the signal's reason, unless it has called `complete`.
  * If the job has `keepResult`, the result also passes through JSON.
  * Steps run without being saved, and sleeps and backoffs are skipped. Waits and children need `fakeSteps`, or a replacement.
  */
@@ -49,12 +53,13 @@ export async function run<Payload>(
   const supplied = overrides.step && deliveries.get(overrides.step);
   const delivery = supplied ?? deliveryOf(new MemoryStore());
   const { steps } = delivery;
+  let isCompleted = false as boolean;
   const ctx: Context = {
     queue,
     kind,
     msgId: '1',
     attempt: 1,
-    maxAttempts: defaults.maxAttempts ?? 5,
+    maxAttempts: defaults.maxAttempts ?? DEFAULT_MAX_ATTEMPTS,
     readCt: overrides.attempt ?? 1,
     shard: 0,
     enqueuedAt: new Date(),
@@ -63,20 +68,27 @@ export async function run<Payload>(
     topic: undefined,
     batchId: undefined,
     batchSummary: undefined,
-    complete: () => Promise.resolve(),
     // Rejects the arguments that a worker would reject.
     reportProgress: (percent, note) => void progressFrame(1, percent, note),
     isSuspended: false,
     ...steps.methods,
     ...(supplied ? {} : { wait: reject, waitAny: reject, start: reject, call: reject }),
     ...overrides,
+    complete: async (...args) => {
+      await overrides.complete?.(...args);
+      isCompleted = true;
+    },
   };
+  const cancellation = new Cancellation(ctx.signal);
+  Object.defineProperty(ctx, 'signal', { get: () => cancellation.watch() });
   Object.defineProperty(ctx, 'isSuspended', { get: () => overrides.isSuspended ?? steps.suspension !== undefined });
   Object.defineProperty(ctx, 'stepTry', { get: () => overrides.stepTry ?? steps.currentTry });
+  steps.cancellation = cancellation;
   steps.saveFailure = job.saveFailure;
   steps.log = new StepLog(job.logger, ctx);
   const decoded = await codec.decode(await codec.encode(payload));
-  const result = await deliver(delivery, ctx, () => job.run(decoded, ctx));
+  const result = await deliver(delivery, ctx, () => new Chain(job.functions(), decoded, ctx).run());
+  if (!isCompleted) cancellation.throwIfSeen();
   return result !== undefined && defaults.keepResult ? decodeResult(kind, encodeResult(kind, result)) : result;
 }
 

@@ -3,6 +3,7 @@
 // LISTEN is not used, because it is unavailable behind a transaction pooler and through most ORMs.
 
 import { type Connection, query } from './connection.js';
+import { MAX_TIMER_MS } from './duration.js';
 import { ResultError } from './errors.js';
 import { kindsSql } from './kinds.js';
 import type { ErrorReport } from './protocol.js';
@@ -13,7 +14,6 @@ const { setTimeout, clearTimeout } = globalThis;
 // The pause between two checks doubles from the first value to the second, and a new waiter resets it.
 const MIN_PAUSE_MS = 10;
 const MAX_PAUSE_MS = 250;
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** `vtq.find` fails for a queue that was renamed, and for a role that may read only the results. */
 const CAN_FIND = `(SELECT bool_and(has_table_privilege(to_regclass(format('vtq.%I', $1::text || suffix)), 'SELECT') IS TRUE)

@@ -6,7 +6,7 @@ import { inspect } from 'node:util';
 import { Channel } from './channel.js';
 import { declarations } from './declaration.js';
 import { Dispatcher, type Integrations, type Jobs, loadIntegrations } from './dispatcher.js';
-import { type Duration, milliseconds } from './duration.js';
+import { type Duration, milliseconds, seconds } from './duration.js';
 import { describeExit, type Exit, startEngine, warnWithoutDatabase } from './engine.js';
 import { EngineError } from './errors.js';
 import { HOOK_OPTIONS, type Hooks, hooksOf, Reporter, startUp } from './hooks.js';
@@ -39,9 +39,9 @@ export interface WorkerOptions extends Hooks {
   concurrency?: number;
   /** Stop when no job is ready or running. */
   once?: boolean;
-  /** How long a shutdown waits for running handlers. The default is 30 seconds. */
+  /** How long a shutdown waits for running handlers. The default is 20 seconds. */
   drainTimeout?: Duration;
-  /** How long a handler may continue after its timeout before it counts as stuck. The default is 10 seconds. */
+  /** How long a handler may continue after its timeout before it counts as stuck, and how long `onShutdown` may take. The default is 5 seconds. */
   grace?: Duration;
   /** Starts a graceful shutdown. With this option, the worker installs no signal handlers. */
   signal?: AbortSignal;
@@ -57,6 +57,14 @@ export interface Summary {
   released: number;
 }
 
+/** A running engine, and this process's side of the protocol. */
+interface Started {
+  channel: Channel;
+  dispatcher: Dispatcher;
+  exit: Promise<Exit>;
+}
+
+const DEFAULT_GRACE = '5s';
 const OPTIONS = ['queues', 'concurrency', 'once', 'drainTimeout', 'grace', 'signal', 'flags', ...HOOK_OPTIONS];
 const SOCKET_FD = 3;
 const NO_OUTCOMES = { done: 0, retried: 0, dead: 0, released: 0 };
@@ -81,14 +89,19 @@ async function work(app: Application, options: WorkerOptions): Promise<Summary> 
 
   warnWithoutDatabase(app.database, args);
   const hooks = await startUp(app.hooks);
+  let worker: Started | undefined;
   try {
-    return options.signal?.aborted ? { ...NO_OUTCOMES } : await serve(app, args, integrations, options.signal);
+    if (options.signal?.aborted) return { ...NO_OUTCOMES };
+    worker = await start(app, args, integrations, options.signal);
+    return await serve(worker, options.signal);
   } finally {
-    await new Reporter(hooks, undefined).shutDown();
+    // The engine's value includes a `--grace` among the flags.
+    const graceMs = worker?.dispatcher.stopping?.grace_ms ?? 1000 * seconds('grace', options.grace ?? DEFAULT_GRACE);
+    await new Reporter(hooks, undefined).shutDownWithin(graceMs);
   }
 }
 
-async function serve(app: Application, args: string[], integrations: Integrations, signal: AbortSignal | undefined): Promise<Summary> {
+async function start(app: Application, args: string[], integrations: Integrations, signal: AbortSignal | undefined): Promise<Started> {
   const manifest = workerManifest(app, { ownsProcess: !signal });
   const { child, exit } = startEngine(app.database, args, ['ignore', 'ignore', 'inherit', 'pipe']);
   // Without a process ID the start has failed, and `exit` rejects.
@@ -96,7 +109,10 @@ async function serve(app: Application, args: string[], integrations: Integration
   const channel = new Channel(child.stdio[SOCKET_FD] as Duplex);
   const dispatcher = new Dispatcher(app.jobs, app.hooks, integrations, channel);
   channel.send(manifest);
+  return { channel, dispatcher, exit };
+}
 
+async function serve({ channel, dispatcher, exit }: Started, signal: AbortSignal | undefined): Promise<Summary> {
   const stopListening = onShutdown(signal, channel);
   try {
     const status = await exit;
@@ -176,6 +192,7 @@ function onShutdown(signal: AbortSignal | undefined, channel: Channel): () => vo
     channel.send('{"type":"stop"}');
   };
   if (!signal) return onStopRequest(stop);
+  if (signal.aborted) stop();
   signal.addEventListener('abort', stop);
   return () => {
     signal.removeEventListener('abort', stop);
