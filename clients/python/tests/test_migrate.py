@@ -27,7 +27,7 @@ def test_what_was_deleted_from_the_code_is_reported(url, caplog):
 
     before.migrate()
     assert caplog.messages == [
-        "vtq: changed the queue default: max_attempts from 5 to 3",
+        "vtq: changed the queue default: max_attempts from 10 to 3",
         "vtq: added the schedule report",
     ]
     caplog.clear()

@@ -9,6 +9,7 @@ from conftest import finish, rows, send, wait_until
 
 JOBS = """
 import asyncio, os, re, subprocess, sys, time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 import vtq
 
@@ -55,6 +56,35 @@ async def ignore_cancellation():
 @app.job
 async def abandon_thread():
     await asyncio.to_thread(time.sleep, 600)
+
+@app.job
+async def abandon_call():
+    await asyncio.get_running_loop().run_in_executor(ThreadPoolExecutor(), time.sleep, 600)
+
+@app.job
+async def abandon_call_in_new_default():
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor())
+    await asyncio.to_thread(time.sleep, 600)
+
+@app.job
+async def abandon_program():
+    await (await asyncio.create_subprocess_exec("sleep", "600")).wait()
+
+@app.job
+async def abandon_shell():
+    await (await asyncio.create_subprocess_shell("sleep 600")).wait()
+
+@app.job
+async def kill_program():
+    program = await asyncio.create_subprocess_exec("sleep", "600")
+    try:
+        await program.wait()
+    finally:
+        program.kill()
+
+@app.job
+async def start_shared_program():
+    kept.append(await asyncio.create_subprocess_exec("sleep", "600"))
 
 @app.job
 def signal_own_group():
@@ -129,6 +159,26 @@ def test_only_the_stuck_job_uses_an_attempt(start, db, tmp_path, kind):
     # This also waits for a subprocess, which has inherited the pipes.
     assert "attempt 1" in finish(worker)
     assert dead(db) == [(stuck, "timed_out")]
+
+
+@pytest.mark.parametrize("kind", ["abandon_call", "abandon_call_in_new_default", "abandon_program", "abandon_shell"])
+def test_a_coroutine_is_stuck_while_its_executor_call_or_subprocess_runs(start, db, kind):
+    stuck = send(db, kind, timeout=0.5, max_attempts=1)
+
+    # This also waits for a subprocess, which has inherited the pipes.
+    assert "replacing handler process" in finish(start("--once", "--grace", "100ms"))
+    assert dead(db) == [(stuck, "timed_out")]
+
+
+def test_a_subprocess_that_is_killed_or_outlives_a_success_keeps_its_handler_process(start, db):
+    send(db, "start_shared_program")
+    killed = send(db, "kill_program", timeout=0.2, max_attempts=1)
+
+    output = finish(start("--once", "--grace", "1m"))
+
+    assert "replacing handler process" not in output
+    assert "1 done" in output
+    assert dead(db) == [(killed, "timed_out")]
 
 
 def test_a_process_is_replaced_after_max_jobs(start, db):

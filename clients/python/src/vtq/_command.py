@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from typing import Any
 
-from . import _engine, _executor, _greenlets, _preload, _signals, _termination, _worker
+from . import _background, _engine, _greenlets, _preload, _signals, _termination, _worker
 from ._app import App
 from ._channel import Channel
 from ._dispatch import Dispatcher
@@ -77,7 +77,8 @@ def _handle_jobs(app: App, manifest: dict[str, Any], connection: socket.socket, 
 
 
 async def _serve(app: App, channel: Channel, manifest: str) -> Dispatcher:
-    _executor.install()
+    _background.track_calls()
+    _background.track_subprocesses()
     # The engine sends no job before the manifest, and counts an exit before it as a failed start.
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(app._hooks.lifespan())

@@ -53,6 +53,8 @@ class Context:
 
     _has_seen_cancel = False
     """Whether the handler has learned of its cancellation. vtq's own checks read `_cancel_cause`, which does not set it."""
+    _has_result = False
+    """Whether the handler and its middleware have ended, although the attempt may still wait for their threads."""
     _suspension: dict[str, Any] | None = None
     """The keys of the result frame, once a step has suspended the job."""
     _fatal: Exception | None = None

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from . import _attempt, _executor, _forks, _hooks, _log, _stacks
+from . import _attempt, _background, _forks, _hooks, _log, _stacks
 from ._channel import Channel, Frame
 from ._context import Context
 from ._hooks import Failure
@@ -21,6 +21,7 @@ from ._threads import Threads, wrap_future
 
 # After the engine has exited, cancelled handlers get this many seconds to clean up.
 CLEANUP_SECONDS = 1
+_POLL_SECONDS = 0.02
 
 
 class Dispatcher:
@@ -231,18 +232,19 @@ class Dispatcher:
             self.tasks[ctx._frame["id"]] = task
 
     def _cancel_task(self, ctx: Context) -> None:
-        if task := self.tasks.get(ctx._frame["id"]):
+        if (task := self.tasks.get(ctx._frame["id"])) and not ctx._has_result:
             ctx._interrupt(task)
 
     def _run_in_thread(self, job: AnyJob, ctx: Context) -> Callable[[], None]:
         return partial(self._finish, ctx, _attempt.run(self._middleware, job, ctx))
 
     async def _run_on_loop(self, job: AnyJob, ctx: Context) -> None:
-        calls: set[Future[Any]] = set()
-        _executor.calls.set(calls)
+        _background.current.set(work := _background.Work())
         frame = await _attempt.arun(self._middleware, job, ctx, self._await_thread, self._announce)
-        if calls and ctx._cancel_cause:
-            await _executor.wait(calls)
+        ctx._has_result = True
+        # Asynchronous middleware can stop waiting for the thread of a synchronous handler, as with `asyncio.timeout`.
+        while ctx._thread_id or (ctx._has_seen_cancel and work.is_running()):
+            await asyncio.sleep(_POLL_SECONDS)
         self.tasks.pop(ctx._frame["id"], None)
         # A job that ends the event loop cancels all tasks. Without results, the engine finds that job as after a crash.
         if not (self._main and self._main.cancelling() and isinstance(ctx._error, asyncio.CancelledError)):
@@ -267,8 +269,7 @@ class Dispatcher:
         return result
 
     def _finish(self, ctx: Context, frame: str) -> None:
-        # The engine reports no outcome for a plain success.
-        if ctx._error is None and not ctx._has_seen_cancel and not ctx._on_done:
+        if ctx._error is None and not ctx._cancel_cause and not ctx._on_done:
             self._attempts.pop(ctx._frame["id"], None)
         self._channel.send(frame)
 

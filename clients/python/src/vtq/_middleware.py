@@ -15,7 +15,7 @@ from contextlib import (
 )
 from typing import Any, Protocol
 
-from . import _sentry, _tracing
+from . import _returned, _sentry, _tracing
 from ._context import Context
 
 MiddlewareFunction = Callable[[Context], Iterator[None] | AsyncIterator[None]]
@@ -69,7 +69,8 @@ class Middleware:
                 else:
                     stack.enter_context(enter(ctx))
             try:
-                return await job._call(ctx, payload)
+                result = await job._call(ctx, payload)
+                return None if result is None else await _returned.of_coroutine(job.kind, result)
             finally:
                 _leave_handler(ctx)
 
@@ -85,13 +86,9 @@ class Middleware:
             for enter in self._sync:
                 stack.enter_context(enter(ctx))
             try:
-                result = job._call(ctx, payload)
+                return _returned.of_function(job.kind, job._call(ctx, payload))
             finally:
                 _leave_handler(ctx)
-            if inspect.iscoroutine(result):
-                result.close()
-                raise TypeError(f"job {job.kind!r} returned a coroutine: define it and its decorators with async def")
-            return result
 
 
 def _leave_handler(ctx: Context) -> None:

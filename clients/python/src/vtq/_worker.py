@@ -9,7 +9,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, fields
 from typing import Any, TypedDict
 
-from . import _executor, _greenlets, _signals
+from . import _background, _greenlets, _signals
 from ._dispatch import CLEANUP_SECONDS, Dispatcher
 from ._engine import Engine, describe_exit
 from ._errors import EngineError
@@ -66,7 +66,7 @@ class Worker:
     async def arun(self, *, signals: bool, owns_process: bool = False) -> Summary:
         _greenlets.check(watches_signals=signals and threading.current_thread() is threading.main_thread())
         if owns_process:
-            _executor.install()
+            _background.track_calls()
         async with self._app._hooks.lifespan():
             return await self._serve(signals, owns_process)
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from asgiref.sync import async_to_sync
 
-from .. import Context
+from .. import Context, _returned
 
 _current: ContextVar[Context] = ContextVar("vtq_task")
 
@@ -26,7 +26,7 @@ def call(ctx: Context, task: Any, args: list[Any], kwargs: dict[str, Any]) -> An
     try:
         if iscoroutinefunction(task.func):
             return async_to_sync(_acall)(ctx, task, args, kwargs)
-        return task.call(*args, **kwargs)
+        return _returned.of_function(ctx.kind, task.call(*args, **kwargs))
     finally:
         _current.reset(token)
 
@@ -35,6 +35,6 @@ async def _acall(ctx: Context, task: Any, args: list[Any], kwargs: dict[str, Any
     ctx._nested_task = asyncio.current_task()
     try:
         ctx.raise_if_cancelled()
-        return await task.acall(*args, **kwargs)
+        return await _returned.of_coroutine(ctx.kind, await task.acall(*args, **kwargs))
     finally:
         ctx._nested_task = None
