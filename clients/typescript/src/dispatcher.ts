@@ -178,8 +178,7 @@ export class Dispatcher {
       if (outcome.outcome !== 'defer' && !ctx.isSuspended && !ctx.isAbortion(error)) run.failure = { error };
     }
     outcome = ctx.suspension ?? outcome;
-    // The engine reports no outcome for a plain success.
-    if (!outcome && !ctx.hasSeenCancel) this.#runs.delete(id);
+    if (!outcome && !ctx.isCancelled) this.#runs.delete(id);
     const line = outcome ? outcomeLine(id, ctx, outcome) : doneLine(id, ctx, result);
     // `send` also schedules this turn's write, which must precede the start of the spares.
     this.#channel.send(line);

@@ -82,7 +82,7 @@ test('fixed addresses follow the manifest, and are reported once', async (t) => 
   peer.start(['listen']);
 
   await until(() => peer.frames().some(({ type }) => type === 'result'));
-  assert.deepEqual(peer.frames(), [{ type: 'bound', address: `tcp:${port}` }, { type: 'result', id: 1, outcome: 'done' }]);
+  assert.deepEqual(peer.frames(), [{ type: 'bound', address: `tcp:${port}` }, { type: 'result', id: 1, outcome: 'done', overrides_timeout: true }]);
 });
 
 test('an unhandled EADDRINUSE ends the process, and its report names the address', async (t) => {
