@@ -73,7 +73,6 @@ class PumaTest < ApplicationTest
   end
 
   def test_a_deployment_with_kamal_finishes_requests_and_short_jobs_and_releases_long_ones
-    @environment["KAMAL_VERSION"] = "1"
     append("config/routes.rb", SLOW_ROUTE)
     @command = %w[bundle exec puma]
     start
@@ -91,21 +90,6 @@ class PumaTest < ApplicationTest
     append("tmp/request", "")
     assert_equal ["200", nil], [request.value, killer.value]
     assert_equal [%w[ready 0]], query("development", sql)
-    refute_includes log, "Kamal"
-  end
-
-  def test_an_older_bin_jobs_keeps_its_drain_and_gets_a_warning_only_under_kamal
-    shell("sed -i /ARGV/d bin/jobs")
-    @command = %w[bundle exec puma]
-    start
-    check_stop("TERM")
-    refute_includes log, "Kamal"
-
-    @environment["KAMAL_VERSION"] = "1"
-    start
-    check_stop("INT") { sleep 7 }
-    assert_includes log, "Kamal kills this container 10 s after SIGTERM"
-    with_worker { wait_until { read("log/worker.log").include?("Kamal kills this container 30 s after SIGTERM") } }
   end
 
   def test_a_worker_without_the_schema_names_the_command_of_rails
@@ -142,7 +126,6 @@ class PumaTest < ApplicationTest
   def check_stop(signal)
     id = begin_job(signal)
     wait_for_line("SIGTERM: stopping") { Process.kill(signal, @puma.pid) }
-    yield if block_given?
 
     assert_predicate @puma, :alive?
     assert_equal 1, finish_job(signal, id)

@@ -5,6 +5,9 @@ module Vtq
   class Attempt
     # More than vtq stores of an error.
     MAX_TEXT_BYTES = 65_536
+    # `stopping?` is true from the beginning of a drain, before the engine cancels anything and would doubt a success.
+    # Without `overrides_timeout`, this result is still a failure after a timeout.
+    STOPPED_EARLY = { outcome: "suspend", kind: "release", step: "stopping" }.freeze
 
     class << self
       # @return [Attempt, nil]
@@ -96,8 +99,8 @@ module Vtq
       return defer(state) if @retry && !@retry.new_message?
 
       @retry&.replace(@delivery)
-      # Nothing interrupts a job at its timeout, so it has done all its work, unless it has asked whether to stop.
-      { outcome: "done", overrides_timeout: @retry.present? || !@was_told_to_stop }
+      # Nothing interrupts a job, so it has done all its work, unless `stopping?` has returned true.
+      @was_told_to_stop && !@retry ? STOPPED_EARLY : { outcome: "done", overrides_timeout: true }
     end
 
     # With other adapters, `retry_job` has already enqueued the retry, so a later error must not cancel it.

@@ -9,6 +9,8 @@ module Vtq
     PARENT = "VTQ_PUMA_PID"
     # The variable with the process IDs of the workers that still drain. It survives Puma's hot restart.
     DRAINING = "VTQ_DRAINING_PIDS"
+    # The worker's defaults under Puma. Kamal and Docker kill a web container 10 seconds after SIGTERM.
+    SHUTDOWN_FLAGS = %w[--drain-timeout=4s --grace=1s].freeze
 
     class << self
       # @return [Boolean] whether Puma has started this bin/jobs

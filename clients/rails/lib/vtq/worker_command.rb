@@ -14,6 +14,8 @@ module Vtq
       @arguments = arguments.flat_map { |word| word.match?(/\A--(queues|processes)=/) ? word.split("=", 2) : word }
       @thread_counts = []
       @arguments.unshift("--queues", "*") unless @arguments.include?("--queues")
+      # A later flag overrides an earlier one.
+      @arguments.unshift(*PumaWorker::SHUTDOWN_FLAGS) if PumaWorker.started_by_puma?
     end
 
     def run
@@ -21,7 +23,7 @@ module Vtq
 
       flags = [nil, *@arguments].each_cons(2).map { |flag, word| flag == "--queues" ? prepare_pools(word) : word }
       threads = Threads.new(@thread_counts, processes)
-      [*threads.warnings, *declarations, *Kamal.warning(@arguments)].each { |text| warning(text) }
+      [*threads.warnings, *declarations].each { |text| warning(text) }
       start([*flags, "--spawn", RbConfig.ruby, @program], threads.environment)
     end
 

@@ -124,6 +124,32 @@ class WorkerTest < Scenario
     assert_equal [[1], ["released"]], [queued, history("outcome")]
   end
 
+  def test_a_job_that_returns_because_the_worker_is_stopping_is_released
+    worker, = start_workers(count: 1)
+    NoteJob::Yielding.perform_later
+    wait_until { notes.any? }
+
+    assert_equal 0, worker.stop
+
+    assert_equal [[], [0]], [completed, column("SELECT attempts FROM vtq.find('#{queue}') WHERE state = 'ready'")]
+    open_gate
+    run_once
+    assert_equal [1], completed
+  end
+
+  def test_a_job_that_finishes_after_the_drain_timeout_is_done
+    worker, = start_workers("--drain-timeout", "10ms", "--grace", "1m", count: 1)
+    NoteJob::Gated.perform_later
+    wait_until { notes.any? }
+
+    worker.signal("TERM")
+    wait_until { worker.log.include?('"event":"cancelled"') }
+    open_gate
+    worker.exit_code
+
+    assert_equal [1], completed
+  end
+
   def test_the_job_of_a_killed_worker_runs_on_the_other_one
     victim, = start_workers("--vt", "6s", count: 1)
     NoteJob::Gated.perform_later

@@ -63,7 +63,7 @@ module Vtq
       say "\nReview these declarations, which vtq does not honour:\n\n", :yellow if findings.any?
       findings.each { |finding| say "  * #{finding}" }
       say "\nRun bin/rails db:migrate, and start a worker with bin/jobs."
-      say "A job with an unhandled error now runs five times: see config/initializers/vtq.rb."
+      say "A job with an unhandled error now runs ten times: see config/initializers/vtq.rb."
       say "Jobs that another adapter has queued stay there, so keep one of its workers until they have run."
     end
 

@@ -78,6 +78,12 @@ class NoteJob < ActiveJob::Base
     end
   end
 
+  class Yielding < self
+    def perform(*)
+      sleep 0.05 until queue_adapter.stopping? || File.exist?(queue_name)
+    end
+  end
+
   class Hanging < Gated
     vtq_options timeout: 2.seconds
   end
