@@ -94,7 +94,7 @@ def listen():
         peer.start("listen")
 
         assert next(peer.frames()) == {"type": "bound", "address": f"tcp:{port}"}
-        assert next(peer.frames()) == {"type": "result", "id": 1, "outcome": "done"}
+        assert next(peer.frames()) == {"type": "result", "id": 1, "outcome": "done", "overrides_timeout": True}
 
 
 def test_a_fatal_error_names_the_address_that_caused_it(tmp_path, holder):

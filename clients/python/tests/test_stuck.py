@@ -44,6 +44,19 @@ def test_a_worker_whose_slots_are_all_stuck_fails_without_reading_more(app, db, 
     assert rows(db, "SELECT state, read_ct FROM vtq.find('default')") == [("ready", 0)]
 
 
+def test_a_stuck_thread_inside_asynchronous_middleware_does_not_keep_the_event_loop_open(app, db, release):
+    returned = []
+    hang = app.job(kind="hang", timeout=0.1, max_attempts=1)(lambda: returned.append(release.wait(120)))
+    hang.enqueue(db)
+
+    @app.middleware
+    async def trace(ctx: vtq.Context):
+        yield
+
+    assert app.run(once=True, **FAST) == vtq.Summary(dead=1)
+    assert returned == []
+
+
 def test_a_key_is_kept_while_its_stuck_handler_runs(app, db, release):
     events = []
 
@@ -79,7 +92,7 @@ def test_a_worker_that_runs_once_waits_for_a_stuck_job_with_a_key(app, db):
     after = app.job(kind="after", exclusive_key="k")(lambda: None)
     vtq.enqueue_batch(db, [slow.prepare(), after.prepare()])
 
-    assert app.run(once=True, concurrency=1, **FAST) == vtq.Summary(done=1, dead=1)
+    assert app.run(once=True, concurrency=1, **FAST) == vtq.Summary(done=2)
 
 
 def test_a_job_does_not_time_out_while_another_blocks_the_event_loop(app, db):

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from . import _attempt, _background, _forks, _hooks, _log, _stacks
 from ._channel import Channel, Frame
@@ -242,8 +242,7 @@ class Dispatcher:
         _background.current.set(work := _background.Work())
         frame = await _attempt.arun(self._middleware, job, ctx, self._await_thread, self._announce)
         ctx._has_result = True
-        # Asynchronous middleware can stop waiting for the thread of a synchronous handler, as with `asyncio.timeout`.
-        while ctx._thread_id or (ctx._has_seen_cancel and work.is_running()):
+        while _has_abandoned_thread(ctx) or (ctx._has_seen_cancel and work.is_running()):
             await asyncio.sleep(_POLL_SECONDS)
         self.tasks.pop(ctx._frame["id"], None)
         # A job that ends the event loop cancels all tasks. Without results, the engine finds that job as after a crash.
@@ -272,6 +271,12 @@ class Dispatcher:
         if ctx._error is None and not ctx._cancel_cause and not ctx._on_done:
             self._attempts.pop(ctx._frame["id"], None)
         self._channel.send(frame)
+
+
+def _has_abandoned_thread(ctx: Context) -> bool:
+    """Asynchronous middleware can stop waiting for the thread of a synchronous handler, as with `asyncio.timeout`."""
+    # An event loop that closes cancels the task, and then waits for it.
+    return ctx._thread_id is not None and not cast(asyncio.Task[Any], asyncio.current_task()).cancelling()
 
 
 def _started(frame: Frame, runs_on: str) -> str:

@@ -1,9 +1,13 @@
+import asyncio
+import contextlib
 import time
 from importlib import import_module
 
 import django
 from django.core.management import call_command
 from django.db import connection
+
+from vtq.django import raise_if_cancelled
 
 django.setup()
 
@@ -16,7 +20,10 @@ import_module(f"{tasks.__name__}.signals").task_finished.connect(
 
 @tasks.task
 def late():
-    time.sleep(2)
+    with contextlib.suppress(asyncio.CancelledError):
+        while True:
+            raise_if_cancelled()
+            time.sleep(0.01)
 
 
 @tasks.task

@@ -4,7 +4,7 @@ from datetime import date
 
 import vtq
 from store.models import Note
-from vtq.django import options
+from vtq.django import options, raise_if_cancelled
 from vtq.django._tasks import framework
 
 task = framework.task
@@ -33,7 +33,9 @@ def flaky(context, failures):
 @options(timeout=0.05, max_attempts=1)
 @task
 def slow():
-    time.sleep(0.5)
+    while True:
+        raise_if_cancelled()
+        time.sleep(0.01)
 
 
 @task(takes_context=True)
