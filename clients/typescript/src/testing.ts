@@ -53,6 +53,7 @@ export async function run<Payload>(
   const supplied = overrides.step && deliveries.get(overrides.step);
   const delivery = supplied ?? deliveryOf(new MemoryStore());
   const { steps } = delivery;
+  const { signal = new AbortController().signal } = overrides;
   let isCompleted = false as boolean;
   const ctx: Context = {
     queue,
@@ -64,7 +65,7 @@ export async function run<Payload>(
     shard: 0,
     enqueuedAt: new Date(),
     headers: { ...defaults.headers, [KIND_HEADER]: kind },
-    signal: new AbortController().signal,
+    signal,
     topic: undefined,
     batchId: undefined,
     batchSummary: undefined,
@@ -79,7 +80,7 @@ export async function run<Payload>(
       isCompleted = true;
     },
   };
-  const cancellation = new Cancellation(ctx.signal);
+  const cancellation = new Cancellation(signal);
   Object.defineProperty(ctx, 'signal', { get: () => cancellation.watch() });
   Object.defineProperty(ctx, 'isSuspended', { get: () => overrides.isSuspended ?? steps.suspension !== undefined });
   Object.defineProperty(ctx, 'stepTry', { get: () => overrides.stepTry ?? steps.currentTry });
