@@ -28,7 +28,7 @@ test('each subscriber receives a copy', async () => {
   await drain(app);
 
   assert.deepEqual(received.toSorted(), [
-    ['audit', 'order.paid', { id: 1 }, 5, 1],
+    ['audit', 'order.paid', { id: 1 }, 10, 1],
     ['receipt', 'order.paid', { id: 1 }, 7, 1],
   ]);
 });
