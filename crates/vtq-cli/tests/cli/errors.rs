@@ -1,6 +1,7 @@
 //! The errors of real services, in the places where a terminal shows them in short form.
 
 use serde_json::{Value, json};
+use vtq_tests::real_errors;
 
 use crate::support::Cli;
 use crate::tables::screen;
@@ -42,27 +43,6 @@ const GISTS: [&str; 34] = [
     "InvoiceReconciliationService failed",
     "no answer within",
 ];
-
-/// Returns the errors of `errors.ndjson`, with a value for each placeholder.
-fn real_errors() -> Vec<Value> {
-    let mut text = include_str!("../../../../tests/failures/errors.ndjson").to_owned();
-    for (alphabet, value) in [("base62", "k3Zq"), ("base64", "Zm9/"), ("hex", "4bf9"), ("upper", "K3ZQ")] {
-        for length in 1..100 {
-            text = text.replace(&format!("<{alphabet}:{length}>"), &value.repeat(length)[..length]);
-        }
-    }
-    for (name, value) in [
-        ("<number>", "48213"),
-        ("<word>", "ann"),
-        ("<email>", "ann@bob.example"),
-        ("<uuid>", "0b9e6c1a-52f3-4c7d-9a41-7e2f8d3c5b60"),
-        ("<address>", "192.0.2.7"),
-        ("<time>", "2027-01-04T10:15:07.123Z"),
-    ] {
-        text = text.replace(name, value);
-    }
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
 
 /// Creates the queue `webhooks` with a dead letter for each error. Each has its own cause.
 async fn with_dead_letters(errors: &[Value]) -> Cli {
