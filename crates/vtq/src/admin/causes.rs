@@ -42,6 +42,14 @@ pub struct Cause {
     pub error_message: Option<String>,
 }
 
+impl Cause {
+    /// Whether the workers of its messages crashed. Such a cause has no error.
+    #[doc(hidden)]
+    pub fn is_crash(&self) -> bool {
+        matches!(self.reason.as_str(), "worker_died" | "never_started")
+    }
+}
+
 impl FromRow for Cause {
     fn from_row(row: &Row, what: &str) -> Result<Self> {
         Ok(Self {
@@ -146,6 +154,40 @@ impl Queue {
             FROM vtq.dlq_causes($1, $2, $3)";
         let params: Params<'_> = &[&self.name.as_str(), &filter.encode()?, &i32::from(qty)];
         self.query("list dead-letter causes of", statement, params).on_all().await.map(first(qty))
+    }
+
+    /// Returns whether the error of a delivery would give a dead letter this cause.
+    #[doc(hidden)]
+    pub async fn attempt_has_cause(&self, id: MessageId, read_ct: i32, cause: &Cause) -> Result<bool> {
+        // The ID of a crash does not depend on the error, so every attempt would match.
+        if cause.is_crash() {
+            return Ok(false);
+        }
+        let statement = "\
+            SELECT EXISTS ( \
+                SELECT FROM vtq.attempts($1, $2) AS a \
+                WHERE a.read_ct = $3 AND vtq._cause($4, a.error_class, a.error_code, a.error_message) = $5 \
+            )";
+        let params: Params<'_> =
+            &[&self.name.as_str(), &id, &read_ct, &cause.reason.as_str(), &cause.cause.as_str()];
+        self.query("compare errors of", statement, params).on_shard_of(id).await
+    }
+
+    /// Returns whether one of the latest 1000 failures after `since` has the error of this cause.
+    #[doc(hidden)]
+    pub async fn has_failed_with(&self, cause: &Cause, since: DateTime<Utc>) -> Result<bool> {
+        if cause.is_crash() {
+            return Ok(false);
+        }
+        let statement = "\
+            SELECT EXISTS ( \
+                SELECT FROM vtq.errors($1, $2::timestamptz + interval '1 microsecond') AS e \
+                WHERE vtq._cause($3, e.error_class, e.error_code, e.error_message) = $4 \
+            )";
+        let params: Params<'_> =
+            &[&self.name.as_str(), &since, &cause.reason.as_str(), &cause.cause.as_str()];
+        let query = self.query("compare errors of", statement, params);
+        Ok(self.vtq.on_all(|shard| query.on::<bool>(shard)).await?.contains(&true))
     }
 
     /// Counts the matching dead letters by cause and minute.

@@ -43,6 +43,7 @@ mod purge;
 mod query;
 pub(crate) mod queues;
 pub(crate) mod redrive;
+mod redrive_phase;
 mod redrive_preview;
 mod resend;
 mod running;
@@ -83,6 +84,8 @@ pub use self::metrics::{Exact, Metrics};
 pub use self::paced_redrive::{RedrivePace, RedrivePlan, RedriveState, RedriveStatus, RedriveStopReason};
 pub use self::purge::Purge;
 pub use self::redrive::{RedriveOptions, Redriven};
+#[doc(hidden)]
+pub use self::redrive_phase::{RedriveOutcomes, RedrivePhase};
 pub use self::redrive_preview::{RedrivePreview, RepeatedStep};
 pub use self::resend::Resent;
 pub use self::running::RunningMessage;

@@ -19,6 +19,7 @@ SELECT * FROM vtq._become_shard(NULL::integer);
 SELECT * FROM vtq._begin_isolation(NULL::text, NULL::interval);
 SELECT * FROM vtq._breaker_closed(NULL::text, NULL::text);
 SELECT * FROM vtq._cancel_by_payload(NULL::text, NULL::jsonb, NULL::jsonb, NULL::bigint);
+SELECT * FROM vtq._cause(NULL::text, NULL::text, NULL::text, NULL::text);
 SELECT * FROM vtq._check_backoff(NULL::jsonb, NULL::jsonb);
 SELECT * FROM vtq._check_joining(NULL::integer);
 SELECT * FROM vtq._copy_queues(NULL::jsonb);

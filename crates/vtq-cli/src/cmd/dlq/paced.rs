@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use chrono::{DateTime, Utc};
 use serde_json::json;
 use vtq::Queue;
 use vtq::admin::{Became, RedriveState, RedriveStatus, RedriveStopReason};
@@ -26,7 +27,8 @@ pub(super) async fn status(global: &Global, output: Output, args: &StatusArgs) -
         Some(name) => Vec::from_iter(vtq.queue(name)?.redrive_status().await?),
         None => vtq.redrives().await?,
     };
-    output.with_ages(&vtq).await.list(redrives.iter(), || table(&redrives))?;
+    let now = vtq.now().await?;
+    output.with_ages(&vtq).await.list(redrives.iter(), || table(&redrives, now))?;
     if redrives.is_empty() {
         output.remark("no trial or rate-limited retry has been started");
         return Ok(Exit::Nothing);
@@ -39,7 +41,7 @@ pub(super) async fn status(global: &Global, output: Output, args: &StatusArgs) -
     Ok(Exit::Done)
 }
 
-fn table(redrives: &[RedriveStatus]) -> Table {
+fn table(redrives: &[RedriveStatus], now: DateTime<Utc>) -> Table {
     let mut table = Table::new([
         "queue", "state", "cause", "retried", "total", "done", "failed", "rate", "started", "by",
     ])
@@ -49,7 +51,7 @@ fn table(redrives: &[RedriveStatus]) -> Table {
         let outcomes = |number: u64| redrive.trial.or(redrive.max_failures).map(|_| number);
         table.row([
             Cell::text(&redrive.queue),
-            Cell::text(describe(redrive)).prose(),
+            Cell::text(describe(redrive, now)).prose(),
             Cell::optional(redrive.cause.as_ref().map(|cause| &cause.cause)),
             Cell::number(redrive.sent),
             Cell::number(redrive.total),
@@ -63,23 +65,11 @@ fn table(redrives: &[RedriveStatus]) -> Table {
     table
 }
 
-fn describe(redrive: &RedriveStatus) -> String {
-    match (redrive.state, redrive.stop_reason) {
-        (_, Some(RedriveStopReason::TrialFailed)) => "stopped because the trial failed",
-        (_, Some(RedriveStopReason::TooManyFailures)) if Some(redrive.failed) < redrive.max_failures => {
-            "stopped after too many failures of messages that have attempts left"
-        }
-        (_, Some(RedriveStopReason::TooManyFailures)) => "stopped after too many failures",
-        (_, Some(RedriveStopReason::Error)) => {
-            return format!("stopped by an error: {}", clean(redrive.error.as_deref().unwrap_or_default()));
-        }
-        (RedriveState::Stopped, _) => "stopped on request",
-        (RedriveState::Trial, _) => "trial running",
-        (RedriveState::Tried, _) => "trial succeeded",
-        (RedriveState::Running, _) => "running",
-        _ => "finished",
+fn describe(redrive: &RedriveStatus, now: DateTime<Utc>) -> String {
+    match &redrive.error {
+        Some(error) => format!("{}: {}", redrive.phase(now), clean(error)),
+        None => redrive.phase(now).to_string(),
     }
-    .to_owned()
 }
 
 pub(super) async fn stop(global: &Global, output: Output, args: &StopArgs) -> anyhow::Result<Exit> {
@@ -125,7 +115,11 @@ pub(super) fn report_stop(output: Output, redrive: &RedriveStatus, interrupt: &I
     if redrive.state == RedriveState::Finished || interrupt.is_requested() {
         return None;
     }
-    let why = if redrive.stop_reason.is_some() { describe(redrive) } else { "stopped".to_owned() };
+    let why = if redrive.stop_reason.is_some() {
+        describe(redrive, redrive.changed_at)
+    } else {
+        "stopped".to_owned()
+    };
     let text = format!("the retry was {why}. To continue it: vtq dlq continue {}", redrive.queue);
     if redrive.stop_reason == Some(RedriveStopReason::Error) {
         print_error(&text);
