@@ -58,6 +58,7 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         .route("/schedules", get(schedule::list).post(schedule::change))
         .route("/batches", get(batch::list))
         .route("/batches/{id}", get(batch::show))
+        .route("/batches/{id}/cancel", post(batch::cancel))
         .route("/search", get(search::all_queues))
         .route("/search/bulk", get(bulk::confirm).post(bulk::apply))
         .route("/q/{queue}", get(queue::show))
@@ -163,7 +164,7 @@ async fn overview(
 async fn workers(State(watch): State<Arc<Watch>>, visitor: Visitor) -> Result<Response, Rejection> {
     let snapshot = watch.snapshot().await?;
     let running = watch.jobs.running(&watch.vtq, &snapshot).await;
-    Ok(render(&watch, &visitor, &view::workers::view(&snapshot.workers, running.as_deref(), &visitor)))
+    Ok(render(&watch, &visitor, &view::workers::view(&snapshot, running.as_deref(), &visitor)))
 }
 
 #[derive(Deserialize)]

@@ -1,5 +1,7 @@
 //! Formats numbers, durations and timestamps for display.
 
+use std::fmt;
+use std::iter::Sum;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -25,6 +27,50 @@ pub(crate) fn approximate_count(number: Option<u64>, is_estimated: bool) -> Stri
         None => "–".to_owned(),
         Some(number) if is_estimated => format!("~{}", count(number)),
         Some(number) => count(number),
+    }
+}
+
+/// Rounds an estimate to two significant digits.
+pub(crate) fn rounded(number: u64) -> u64 {
+    let unit = 10_u64.pow(number.checked_ilog10().unwrap_or(0).saturating_sub(1));
+    (number + unit / 2) / unit * unit
+}
+
+/// A number of messages that may come from a sample. It is then shown rounded and marked: `~60,000`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Count {
+    pub(crate) number: u64,
+    pub(crate) is_estimated: bool,
+}
+
+impl Count {
+    /// Like `pluralize`.
+    pub(crate) fn of(self, thing: &str) -> String {
+        format!("{self} {thing}{}", if self.number == 1 { "" } else { "s" })
+    }
+}
+
+impl From<u64> for Count {
+    fn from(number: u64) -> Self {
+        Self { number, is_estimated: false }
+    }
+}
+
+impl Sum for Count {
+    fn sum<I: Iterator<Item = Self>>(counts: I) -> Self {
+        counts.fold(Self::default(), |sum, count| Self {
+            number: sum.number.saturating_add(count.number),
+            is_estimated: sum.is_estimated || count.is_estimated,
+        })
+    }
+}
+
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.is_estimated && self.number > 0 {
+            true => write!(f, "~{}", count(rounded(self.number))),
+            false => f.write_str(&count(self.number)),
+        }
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use vtq::{Outgoing, SendOptions};
 
-use super::Site;
+use super::{Site, location};
 
 #[tokio::test]
 async fn message_can_be_run_now_and_a_cancel_can_be_undone() {
@@ -23,7 +23,7 @@ async fn message_can_be_run_now_and_a_cancel_can_be_undone() {
 
     let cancelled = site.order(&format!("{path}/cancel"), "").await;
 
-    assert_eq!(cancelled.headers()[header::LOCATION], "/q/shop");
+    assert!(site.see(&location(&cancelled)).await.contains("1 message cancelled."));
     assert_eq!(site.queue.metrics(vtq::admin::Exact::Yes).await.unwrap().ready, Some(0));
     assert!(site.see("/q/shop").await.contains(">Undo</button>"));
 }

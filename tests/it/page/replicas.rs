@@ -43,7 +43,7 @@ async fn any_replica_shows_stops_and_continues_a_redrive() {
         let mut site = Site::new().await;
         let cause = site.start_slow_redrive(has_cause).await;
         let page = site.see(PAGE).await;
-        assert!(page.contains("1 of 3 are back in the queue") && page.contains("Started by ann"), "{page}");
+        assert!(page.contains("1 of 3 are back in the queue") && page.contains("started by ann"), "{page}");
 
         let _first = site.switch_replica();
         let stop = format!("act=stop&cause={cause}");
@@ -97,7 +97,7 @@ async fn restarted_replica_continues_a_redrive_without_a_request_and_shows_curre
     wait_until(LIMIT, "the redrive to finish", async || site.redrive_state().await == RedriveState::Finished)
         .await;
     site.page = read_only;
-    site.shows(PAGE, "3 messages retried. No dead letters remain.").await;
+    site.shows(PAGE, "Retry finished: 3 retried. No dead letters remain.").await;
 }
 
 #[tokio::test]

@@ -55,8 +55,8 @@ async fn five_dead_letters_are_tested_and_then_the_rest_is_retried() {
 
     // The same again, and nobody takes it back.
     site.order("/q/shop/dead", &format!("act=send&cause={cause}&pace=200")).await;
-    site.shows(&page, "12 messages completed</h3>").await;
-    assert!(site.see(&page).await.contains("<h1>12 messages completed. No dead letters remain.</h1>"));
+    site.shows(&page, "Finished: 12 completed</h2>").await;
+    assert!(site.see(&page).await.contains("<h1>Retry finished: 12 completed. No dead letters remain.</h1>"));
     assert_eq!(site.dead().await, 0);
     assert!(site.see("/q/shop").await.contains("12 dead letters retried"));
 }
@@ -73,7 +73,7 @@ async fn test_retry_stops_at_the_first_failure() {
     site.order("/q/shop/dead", &format!("act=try&cause={cause}")).await;
 
     let page = format!("/q/shop/dead?cause={cause}");
-    site.shows(&page, "The test failed").await;
+    site.shows(&page, "The trial failed").await;
     // Two are done, the third is dead again, and the others never left.
     assert_eq!(site.dead().await, 5);
     site.order("/q/shop/dead", &format!("act=send&cause={cause}&pace=200")).await;

@@ -42,6 +42,7 @@ const ROUTES: &[Route] = &[
     ("POST /q/shop/bulk do=undo&act=1&in=shop", Scope::Operate, false, Some("undo")),
     ("POST /q/shop/bulk do=move&row=shop/1&to=mail", Scope::Operate, true, Some("move")),
     ("POST /search/bulk do=remove&scope=all&at=1&in=shop", Scope::Operate, true, Some("cancel")),
+    ("POST /batches/1/cancel", Scope::Operate, true, Some("batch_cancel")),
     ("POST /schedules do=pause&schedule=nightly", Scope::Operate, true, Some("schedule_pause")),
     ("POST /schedules do=resume&schedule=nightly", Scope::Operate, true, Some("schedule_resume")),
     ("POST /schedules do=run&schedule=nightly", Scope::Operate, true, Some("schedule_run")),
@@ -87,7 +88,7 @@ async fn site() -> Site {
     }
     site.run(
         r#"SELECT vtq.create_queue('mail'), vtq.send('shop', '"S3CRET"', delay => '1 h');
-        SELECT vtq.schedule_add('nightly', '0 6 1 1 *', 'shop', '7')"#,
+        SELECT vtq.schedule_add('nightly', '0 6 1 1 *', 'shop', '7'), vtq.batch_create()"#,
     )
     .await;
     site.see("/q/shop/dead").await;

@@ -4,10 +4,10 @@ use vtq::Vtq;
 use vtq_tests::wait_until;
 use vtq_web::Page;
 
-use crate::site::{LIMIT, Reply, Site, request};
+use crate::site::{LIMIT, Site, request};
 
 /// Messages 1 to 6 are dead, and 6 has a step. 7 and 8 are done, 9 is in flight, 10 waits for a signal, 11 to 15 are delayed,
-/// and 16 was cancelled.
+/// 16 was cancelled, and 17 is in a batch.
 const MESSAGES: &str = r#"
     SELECT vtq.send_batch('orders', '{1,2,3,4,5,6,7}');
     SELECT vtq.send('orders', '8', unique_key => 'k');
@@ -19,6 +19,7 @@ const MESSAGES: &str = r#"
     SELECT vtq.suspend('orders', 10, 1, 'approval');
     SELECT vtq.send_batch('orders', '{11,12,13,14,15,16}', delay => '1 h');
     SELECT vtq.cancel_all('orders', '{"msg_id": 16}');
+    SELECT vtq.fan_out('orders', '{17}');
     SELECT vtq.schedule_add('plain', '0 6 1 1 *', 'orders', '7');
 "#;
 
@@ -40,6 +41,7 @@ const BUTTONS: &[(&str, &str, &str, &str)] = &[
     ("/q/orders/messages", "value=\"move\"", "/q/orders/bulk", "do=move&to=other&row=orders/15"),
     ("/q/orders/16", "/undo?act=", "/q/orders/undo?act=ACT", ""),
     ("/q/orders/dead", "value=\"try\"", "/q/orders/dead", "act=try&cause=CAUSE"),
+    ("/batches/1", "/1/cancel\"", "/batches/1/cancel", ""),
     ("/q/orders", "/orders/pause\"", "/q/orders/pause", ""),
     ("/schedules", "value=\"run\"", "/schedules", "do=run&schedule=plain"),
     ("/schedules", "value=\"pause\"", "/schedules", "do=pause&schedule=plain"),
@@ -55,12 +57,6 @@ async fn see(site: &Site, path: &str) -> String {
     })
     .await;
     page
-}
-
-async fn press(site: &Site, path: &str, form: &str) -> Reply {
-    let post =
-        request("POST", path, Some(&site.admin)).header("content-type", "application/x-www-form-urlencoded");
-    site.call(post, form.to_owned()).await
 }
 
 #[tokio::test]
@@ -89,8 +85,7 @@ async fn button_is_offered_exactly_if_the_role_can_use_it() {
 
         for (page, markup, path, form) in BUTTONS {
             let is_offered = see(&site, page).await.contains(markup);
-            let status =
-                press(&site, &path.replace("ACT", &act), &form.replace("CAUSE", &cause)).await.status;
+            let status = site.press(&path.replace("ACT", &act), &form.replace("CAUSE", &cause)).await.status;
             if status != if is_offered { 303 } else { 403 } {
                 wrong.push(format!(
                     "{on_orders} and {on_other}: {path} {form}: offered: {is_offered}, {status}"
@@ -109,14 +104,14 @@ async fn purge_of_one_dead_letter_is_recorded_and_can_be_undone() {
     }
     let dead = async || site.sql("SELECT array_agg(msg_id ORDER BY msg_id) FROM vtq.orders_dlq").await;
 
-    assert_eq!(press(&site, "/q/orders/1/purge", "").await.headers["location"], "/q/orders/1");
+    assert_eq!(site.press("/q/orders/1/purge", "").await.headers["location"], "/q/orders/1");
 
     assert_eq!(dead().await, "{2}");
     assert_eq!(site.actions("admin").await, ["dlq_purge orders [1]"]);
-    assert_eq!(press(&site, "/q/orders/1/purge", "").await.status, 409);
+    assert_eq!(site.press("/q/orders/1/purge", "").await.status, 409);
     assert_eq!(site.call(request("POST", "/q/orders/2/purge", None), "").await.status, 403);
     let page = see(&site, "/q/orders/1").await;
     let undo = page.split('"').find(|part| part.starts_with("/q/orders/undo")).unwrap();
-    press(&site, undo, "").await;
+    site.press(undo, "").await;
     assert_eq!(dead().await, "{1,2}");
 }

@@ -8,7 +8,13 @@ mod actions;
 #[cfg(feature = "all-tests")]
 mod audit;
 #[cfg(feature = "all-tests")]
+mod batches;
+#[cfg(feature = "all-tests")]
+mod blocked;
+#[cfg(feature = "all-tests")]
 mod buttons;
+#[cfg(feature = "all-tests")]
+mod cause_states;
 #[cfg(feature = "all-tests")]
 mod dead_letters;
 #[cfg(feature = "all-tests")]
@@ -27,7 +33,13 @@ mod markers;
 mod messages;
 #[cfg(feature = "all-tests")]
 mod overview;
+#[cfg(feature = "all-tests")]
+mod reports;
 mod restart;
+#[cfg(feature = "all-tests")]
+mod retry_shards;
+#[cfg(feature = "all-tests")]
+mod retry_states;
 #[cfg(feature = "all-tests")]
 mod schedules;
 #[cfg(feature = "all-tests")]

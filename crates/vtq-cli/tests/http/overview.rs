@@ -5,7 +5,7 @@ use vtq::Vtq;
 use vtq_tests::{TestDb, wait_until};
 use vtq_web::Page;
 
-use crate::site::{LIMIT, Site, call, request};
+use crate::site::{LIMIT, Site, between, call, request};
 
 const REPORT: &str = r#"SELECT vtq.report_deliveries('orders', jsonb_agg('{"outcome": "done", "wait_seconds": 0, "run_seconds": 1}'::jsonb))
     FROM generate_series(1, 137)"#;
@@ -14,11 +14,6 @@ const REPORT: &str = r#"SELECT vtq.report_deliveries('orders', jsonb_agg('{"outc
 async fn see(vtq: &Vtq, path: &str) -> String {
     let reply = call(Page::new(vtq).router(), request("GET", path, None).body(Body::empty()).unwrap()).await;
     between(&reply.text, "<main", "</main>").to_owned()
-}
-
-fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
-    let (_, rest) = text.split_once(start).unwrap_or_else(|| panic!("no {start} in {text}"));
-    rest.split_once(end).unwrap().0
 }
 
 fn cell<'a>(page: &'a str, queue: &str, label: &str) -> &'a str {
@@ -110,7 +105,12 @@ async fn only_a_failing_queue_gets_the_advice_to_pause() {
     assert!(!see(&site.vtq, "/").await.contains("more failures than usual"));
 
     site.sql(&format!("SELECT vtq.send('orders', '1', max_attempts => 1); {}", fail(1))).await;
-    assert!(!site.page_with("/q/orders/dead", "Still failing").await.contains("Pause the queue"));
+    assert!(
+        !site
+            .page_with("/q/orders/dead", "The latest message was dead-lettered")
+            .await
+            .contains("Pause the queue")
+    );
 
     site.sql(&format!("{send}; {send}; {}", fail(200))).await;
     assert!(see(&site.vtq, "/").await.contains("vtq pause orders"));
@@ -200,4 +200,55 @@ async fn cost_of_the_overview_does_not_grow_with_the_archive() {
         eprintln!("pages read with {pages} and four times as many archived: {costs:?}");
         assert!(costs[0] > 0 && costs[1] < costs[0] * 5 / 4, "{costs:?}");
     }
+}
+
+#[tokio::test]
+async fn failing_queue_is_named_with_its_most_common_error_class() {
+    let site = Site::new().await;
+    // The most common class has ten causes, each of which is rarer than the latest error.
+    site.sql(
+        "SELECT vtq.send('orders', to_jsonb(n), max_attempts => 1) FROM generate_series(1, 170) AS n;
+        SELECT vtq.fail('orders', msg_id, read_ct, jsonb_build_object('class', 'GatewayTimeout', 'message',
+            format('the bank in zone %s did not respond', chr(97 + msg_id::integer % 10))
+        )) FROM vtq.read('orders', qty => 150);
+        SELECT vtq.fail('orders', msg_id, read_ct, jsonb_build_object('class', 'KeyError', 'message', 'currency'))
+        FROM vtq.read('orders', qty => 20)",
+    )
+    .await;
+
+    for path in ["/", "/q/orders"] {
+        let page = site.main_of(path).await;
+
+        assert!(between(&page, "<h1>", "</h1>").starts_with("<bdi>GatewayTimeout</bdi>"), "{page}");
+        assert!(between(&page, "class=\"lead\"", "</p>").contains("did not respond"), "{page}");
+    }
+    let overview = site.main_of("/").await;
+    assert!(between(&overview, "class=\"clipped\"", "</td>").contains("GatewayTimeout"), "{overview}");
+}
+
+#[tokio::test]
+async fn large_queue_has_one_estimate_that_is_marked() {
+    let site = Site::new().await;
+    site.sql(
+        r#"INSERT INTO vtq.orders (message, headers)
+        SELECT to_jsonb(n), '{"vtq_kind": "mail"}' FROM generate_series(1, 60300) AS n;
+        SELECT vtq.pause('orders')"#,
+    )
+    .await;
+    site.page_with("/q/orders", "What jobs wait for").await;
+
+    let page = site.page_with("/q/orders", "What the backlog consists of").await;
+
+    let ready = between(&page, "state=ready\">", "<");
+    let estimate = ready.strip_prefix('~').unwrap_or_else(|| panic!("{ready} is not marked"));
+    assert!(estimate.ends_with(",000"), "{estimate} is not rounded");
+    let others = [
+        between(between(&page, "id=\"waiting\"", "</section>"), "data-l=\"jobs\">about ", "<"),
+        between(between(&page, "id=\"backlog\"", "</section>"), "data-l=\"messages\">about ", "<"),
+        between(between(&page, "Estimated from a sample", "</p>"), "of about ", " messages"),
+    ];
+    assert_eq!(others, [estimate; 3]);
+    let overview = site.main_of("/").await;
+    assert!(cell(&overview, "orders", "ready").starts_with('~'), "{overview}");
+    assert!(between(&overview, "/search?state=ready\">", "<").starts_with('~'), "{overview}");
 }

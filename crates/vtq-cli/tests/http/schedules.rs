@@ -69,3 +69,21 @@ async fn each_dead_schedule_has_its_own_series() {
     }
     assert_eq!(listed(&site, "show=failed").await.len(), 2);
 }
+
+#[tokio::test]
+async fn pause_of_a_schedule_shows_its_end() {
+    let site = Site::new().await;
+    let end = site
+        .sql(
+            "SELECT vtq.schedule_add('digest', '@daily', 'orders', '7');
+            SELECT vtq.schedule_pause('digest', 'mail server move', now() + interval '2 days');
+            SELECT to_char(paused_until AT TIME ZONE 'UTC', 'Dy HH24:MI') FROM vtq._schedule",
+        )
+        .await;
+
+    for path in ["/schedules", "/schedules?name=digest"] {
+        let page = site.main_of(path).await;
+
+        assert!(page.contains(&format!("paused until {end}: mail server move")), "{page}");
+    }
+}

@@ -75,6 +75,30 @@ impl Site {
         page
     }
 
+    /// Returns a page without its styles and its script.
+    pub(crate) async fn main_of(&self, path: &str) -> String {
+        let reply = self.call(request("GET", path, Some(&self.admin)), "").await;
+        assert_eq!(reply.status, 200, "{path}: {}", reply.text);
+        between(&reply.text, "<main", "</main>").to_owned()
+    }
+
+    /// Like `main_of`, once the queue's dead letters are grouped by cause.
+    pub(crate) async fn dead_letter_page(&self, queue: &str) -> String {
+        let mut page = String::new();
+        vtq_tests::wait_until(LIMIT, "the causes", async || {
+            page = self.main_of(&format!("/q/{queue}/dead")).await;
+            !page.contains("Grouping dead letters by cause")
+        })
+        .await;
+        page
+    }
+
+    /// Submits a form of the web UI as `admin`.
+    pub(crate) async fn press(&self, path: &str, form: &str) -> Reply {
+        let post = request("POST", path, Some(&self.admin));
+        self.call(post.header("content-type", "application/x-www-form-urlencoded"), form.to_owned()).await
+    }
+
     pub(crate) async fn post(&self, path: &str, body: impl ToString) -> Reply {
         self.call(api("POST", path, Some(&self.admin)), body.to_string()).await
     }
@@ -120,6 +144,11 @@ impl Site {
         };
         self.entries(actor).await.into_iter().map(line).collect()
     }
+}
+
+pub(crate) fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let (_, rest) = text.split_once(start).unwrap_or_else(|| panic!("no {start} in {text}"));
+    rest.split_once(end).unwrap().0
 }
 
 pub(crate) fn request(method: &str, path: &str, token: Option<&str>) -> Builder {

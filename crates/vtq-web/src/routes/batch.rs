@@ -1,13 +1,15 @@
-//! The handlers of `/batches` and `/batches/ID`.
+//! The handlers of `/batches`, `/batches/ID` and `/batches/ID/cancel`.
 
 use std::sync::Arc;
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use serde_json::json;
 use vtq::ErrorKind;
-use vtq::batch::BatchFilter;
+use vtq::batch::{BatchFilter, BatchState, BatchStatus};
 
+use super::changes::done;
 use super::page::render;
 use super::rejection::Rejection;
 use crate::search::criteria::Params;
@@ -47,10 +49,36 @@ pub(super) async fn show(
     State(watch): State<Arc<Watch>>,
     visitor: Visitor,
     Path(id): Path<String>,
+    Query(params): Query<Params>,
 ) -> Result<Response, Rejection> {
-    match watch.vtq.batch_status(batch_id(&id)?).await {
-        Err(error) if error.kind() == ErrorKind::BatchNotFound => Err(not_found(&id)),
-        status => Ok(render(&watch, &visitor, &batches::one(&status?, &visitor))),
+    let removed = params.get("removed").and_then(|removed| removed.parse().ok());
+    Ok(render(&watch, &visitor, &batches::one(&find(&watch, &id).await?, removed, &visitor)))
+}
+
+/// Does what `vtq batch cancel` does, and records it for each queue of the batch.
+pub(super) async fn cancel(
+    State(watch): State<Arc<Watch>>,
+    visitor: Visitor,
+    Path(id): Path<String>,
+) -> Result<Response, Rejection> {
+    let batch = find(&watch, &id).await?;
+    let any_queue = ["*".to_owned()];
+    for queue in if batch.queues.is_empty() { &any_queue[..] } else { &batch.queues } {
+        visitor.access.act("batch_cancel", queue, &[], json!({ "batch_id": batch.batch_id })).await?;
+    }
+    let removed = watch.vtq.cancel_batch(batch.batch_id).await?;
+    let id = batch.batch_id;
+    if watch.vtq.batch_status(id).await?.state == BatchState::Succeeded {
+        let (title, command) = (format!("Batch {id} was not cancelled."), format!("vtq batch show {id}"));
+        return Err(Rejection::new(StatusCode::CONFLICT, &title, "It has already succeeded.", &command));
+    }
+    Ok(done(&watch, &format!("/batches/{id}?removed={removed}")))
+}
+
+async fn find(watch: &Watch, id: &str) -> Result<BatchStatus, Rejection> {
+    match watch.vtq.batch_status(batch_id(id)?).await {
+        Err(error) if error.kind() == ErrorKind::BatchNotFound => Err(not_found(id)),
+        status => Ok(status?),
     }
 }
 

@@ -148,7 +148,7 @@ async fn change(
     }
     let selected: u64 = targets.iter().map(|target| target.ids.len() as u64).sum();
     tally.skipped = tally.skipped.max(selected.saturating_sub(tally.changed));
-    let mut report = report(operation.name(), &tally);
+    let mut report = tally.report(operation.name());
     if operation.can_be_undone(search) && !changed_in.is_empty() {
         report = report.with("act", now.timestamp_micros()).with("in", changed_in.join("."));
     }
@@ -210,18 +210,13 @@ async fn undo(
             .await
             .map_err(|error| failed(watch, error, &tally))?;
     }
-    Ok(done(watch, &search.url_with(report("undo", &tally))))
+    Ok(done(watch, &search.url_with(tally.report("undo"))))
 }
 
 /// Returns the queues in the parameter `in`, which separates them by periods.
 fn listed_queues(watch: &Watch, params: &Params) -> Result<Vec<Queue>, Rejection> {
     let names = params.get("in").ok_or_else(|| invalid("The parameter “in” must list the queues."))?;
     Ok(names.split('.').map(|name| watch.vtq.queue(name)).collect::<vtq::Result<_>>()?)
-}
-
-/// Returns the parameters from which the search page reports an operation.
-fn report(operation: &str, tally: &Tally) -> Params {
-    Params::default().with("done", operation).with("changed", tally.changed).with("skipped", tally.skipped)
 }
 
 fn invalid(text: &str) -> Rejection {

@@ -11,7 +11,7 @@ use vtq::admin::{Exact, RedriveFilter, RedriveStatus};
 
 use super::changes::done;
 use super::page::render;
-use super::queue::may_act;
+use super::queue::{may_act, report_url};
 use super::rejection::Rejection;
 use crate::redrive::{Redrive, Rest, Trial, filter_for};
 use crate::search::bulk::{Operation, Tally};
@@ -48,10 +48,12 @@ pub(super) async fn show(
         return Ok(render(&watch, &visitor, &dead::being_grouped(queue)));
     };
     let mut data = PageData::new(queue, &dlq_summary, params.cause.as_deref(), redrive.as_ref());
-    let example = match data.opened() {
-        Some(cause) => watch.example(&handle, cause).await.ok(),
-        None => None,
-    };
+    let mut example = None;
+    if let Some(cause) = data.opened() {
+        let (found, is_still_failing) =
+            tokio::join!(watch.example(&handle, cause), watch.is_still_failing(&handle, queue, cause));
+        (example, data.is_still_failing) = (found.ok(), is_still_failing.ok());
+    }
     data.example = example.as_deref();
     Ok(render(&watch, &visitor, &dead::view(&data, &visitor)))
 }
@@ -86,7 +88,7 @@ pub(super) async fn purge(
     let purged = Operation::Remove.apply(&queue, &filter, act, &mut tally).await;
     recorded.complete(json!({ "changed": tally.changed })).await;
     purged?;
-    Ok(done(&watch, &format!("/q/{name}")))
+    Ok(done(&watch, &report_url(&name, "purge", act.timestamp_micros(), &tally)))
 }
 
 /// The form that starts, continues or stops a redrive.
@@ -135,7 +137,7 @@ pub(super) async fn redrive(
             };
             let metrics = queue.metrics(Exact::No).await?;
             if metrics.is_paused || metrics.is_partially_paused {
-                return Err(conflict("The queue is paused, so the test cannot run. Resume it first."));
+                return Err(conflict("The queue is paused, so the trial cannot run. Resume it first."));
             }
             let selected = Trial(&found).run(&queue, visitor.access.name()).await?;
             let act = queue.redrive_status().await?.map(|status| status.act);

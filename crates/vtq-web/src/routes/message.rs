@@ -8,11 +8,12 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use vtq::admin::{RedriveFilter, RedriveOptions, Resent, Undo};
+use vtq::admin::{KeyInUse, RedriveFilter, RedriveOptions, Resent, Undo};
 use vtq::steps::SignalOutcome;
 
 use super::changes::done;
 use super::page::render;
+use super::queue::report_url;
 use super::rejection::Rejection;
 use crate::access::Field;
 use crate::audit::explain_by_actor;
@@ -22,7 +23,7 @@ use crate::view::Visitor;
 use crate::view::family::Family;
 use crate::view::message::{self, MAX_SHOWN_ATTEMPTS, PageData};
 use crate::view::payload::{Contents, Mode};
-use crate::watch::Watch;
+use crate::watch::{Watch, blocked};
 
 #[derive(Deserialize)]
 pub(super) struct Params {
@@ -46,6 +47,8 @@ pub(super) async fn show(
     if let Some(steps) = queue.with_unsaved_failures(id, facts.get("steps")).await {
         facts["steps"] = steps;
     }
+    let (is_worker_lost, blocked_group) =
+        (is_worker_lost(&watch, &facts).await, blocked_group(&queue, &facts).await);
     let facts = reveal.document(facts);
     let attempts = queue.attempts(id).await?;
     let earlier = attempts.len().saturating_sub(MAX_SHOWN_ATTEMPTS);
@@ -85,9 +88,21 @@ pub(super) async fn show(
         result: result.as_ref(),
         contents,
         family: Family { queue: &name, id, jobs: &jobs, awaited: &awaited },
+        is_worker_lost,
+        blocked_group,
         is_whole,
     };
     Ok(render(&watch, &visitor, &message::view(&data, &visitor)))
+}
+
+async fn is_worker_lost(watch: &Watch, facts: &Value) -> bool {
+    let Some(worker_id) = facts["holder"]["worker_id"].as_str() else { return false };
+    blocked::is_gone(&watch.vtq.workers().await.unwrap_or_default(), worker_id)
+}
+
+async fn blocked_group(queue: &vtq::Queue, facts: &Value) -> Option<KeyInUse> {
+    let key = facts["group_key"].as_str().filter(|_| facts["where"] == "dead_letter")?;
+    blocked::groups(queue, Some(key)).await.ok()?.pop()
 }
 
 /// Parses a message id from the URL.
@@ -285,9 +300,10 @@ pub(super) async fn cancel(
     let act = watch.vtq.now().await?;
     let details = json!({ "act": act.timestamp_micros() });
     let recorded = visitor.access.act("cancel", &name, &[id], details).await?;
-    watch.vtq.queue(&name)?.cancel_with_undo(id, Undo::Together(act)).await?;
+    let is_cancelled = watch.vtq.queue(&name)?.cancel_with_undo(id, Undo::Together(act)).await?;
     recorded.complete(json!({})).await;
-    Ok(done(&watch, &format!("/q/{name}")))
+    let tally = Tally { changed: is_cancelled.into(), skipped: 0 };
+    Ok(done(&watch, &report_url(&name, "cancel", act.timestamp_micros(), &tally)))
 }
 
 /// Purges a dead letter and redirects to its page, which offers the undo.

@@ -7,7 +7,7 @@ use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
 use vtq::Queue;
-use vtq::admin::{Act, Scope};
+use vtq::admin::{Act, Exact, Scope};
 
 use super::changes::done;
 use super::page::render;
@@ -17,6 +17,7 @@ use crate::privileges::Action;
 use crate::search::bulk::Tally;
 use crate::search::criteria::Params;
 use crate::view::history::Selection;
+use crate::view::operations::{Operations, Report};
 use crate::view::queue::{self, PageData};
 use crate::view::{PAUSE_REASON, Visitor, keys};
 use crate::watch::Watch;
@@ -26,6 +27,7 @@ pub(super) async fn show(
     visitor: Visitor,
     Path(name): Path<String>,
     Query(selection): Query<Selection>,
+    Query(report): Query<Report>,
 ) -> Result<Response, Rejection> {
     let snapshot = watch.snapshot_for(&name).await?;
     let Some(found) = snapshot.queue(&name) else { return Err(Rejection::no_queue(&name, &snapshot)) };
@@ -46,8 +48,7 @@ pub(super) async fn show(
         options: options.as_ref(),
         differences: &differences,
         dlq_summary: dlq_summary.as_deref(),
-        acts: &acts,
-        foreign_acts: &foreign_acts,
+        operations: Operations { queue: found, acts: &acts, foreign_acts: &foreign_acts, report: &report },
         jobs: &jobs,
         history: history.as_deref(),
         selection: &selection,
@@ -95,7 +96,14 @@ pub(super) async fn pause(
     Path(name): Path<String>,
 ) -> Result<Response, Rejection> {
     visitor.access.act("pause", &name, &[], json!({})).await?;
-    watch.vtq.queue(&name)?.pause(Some(PAUSE_REASON), None).await?;
+    let queue = watch.vtq.queue(&name)?;
+    // The page may be stale, and a second pause would replace the reason and the end of the first.
+    let metrics = queue.metrics(Exact::No).await?;
+    if metrics.is_paused {
+        return Ok(done(&watch, &format!("/q/{name}?done=already_paused")));
+    }
+    // If some shards are paused, the others get the same reason and end.
+    queue.pause(metrics.pause_reason.as_deref().or(Some(PAUSE_REASON)), metrics.paused_until).await?;
     Ok(done(&watch, &format!("/q/{name}")))
 }
 
@@ -123,8 +131,14 @@ pub(super) async fn undo(
 ) -> Result<Response, Rejection> {
     let queue = may_act(&watch, &visitor, &name)?;
     authorize_undo(&visitor, std::slice::from_ref(&queue), undo.act).await?;
-    super::family::undo(&visitor, &queue, undo.act, &mut Tally::default()).await?;
-    Ok(done(&watch, &format!("/q/{name}")))
+    let mut tally = Tally::default();
+    super::family::undo(&visitor, &queue, undo.act, &mut tally).await?;
+    Ok(done(&watch, &report_url(&name, "undo", undo.act, &tally)))
+}
+
+/// Returns the address of a queue's page with the [`Report`] of an operation.
+pub(super) fn report_url(queue: &str, operation: &str, act: i64, tally: &Tally) -> String {
+    tally.report(operation).with("act", act).url(&format!("/q/{queue}"))
 }
 
 /// Authorizes and records an undo in its queues, and in those to which the operation has moved messages.

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::json;
-use vtq::schedule::ScheduleInfo;
+use vtq::schedule::{ScheduleInfo, ScheduleState};
 use vtq::{Error, ErrorKind};
 
 use super::changes::done;
@@ -100,6 +100,10 @@ pub(super) async fn change(
     visitor.access.act(action, &schedule.queue, &[], json!({ "schedule": name })).await?;
     let mut report = view::schedules::parts::selection(&params);
     match form.action {
+        // The page was stale, and a second pause would replace the reason and the end of the first.
+        Action::Pause if schedule.state == ScheduleState::Paused => {
+            report = report.with("already_paused", name)
+        }
         Action::Pause => {
             _ = vtq.schedule_pause(name, Some(PAUSE_REASON), None).await.map_err(needs("plan"))?
         }

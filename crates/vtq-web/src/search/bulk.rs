@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use vtq::admin::{MessageFilter, RedriveFilter, RedriveOptions, Undo};
 use vtq::{Queue, QueueName};
 
-use super::criteria::{Filter, Search};
+use super::criteria::{Filter, Params, Search};
 use crate::privileges::Action;
 
 /// The number of messages per transaction.
@@ -26,6 +26,13 @@ pub(crate) struct Tally {
     pub(crate) changed: u64,
     /// Matches that are in flight or locked, or whose unique key is in use.
     pub(crate) skipped: u64,
+}
+
+impl Tally {
+    /// Returns the parameters from which a page reports an operation.
+    pub(crate) fn report(&self, operation: &str) -> Params {
+        Params::default().with("done", operation).with("changed", self.changed).with("skipped", self.skipped)
+    }
 }
 
 impl Operation {

@@ -1,14 +1,15 @@
 //! The totals of all queues on the overview, and their chart of the last hour.
 
 use maud::{Html, html};
-use vtq::admin::{Metrics, WorkerState};
+use vtq::admin::WorkerState;
 
 use super::queue_list::Row;
 use super::{Visitor, chart};
 use crate::search::criteria::{DEAD, Search};
 use crate::watch::Snapshot;
+use crate::watch::counts::Counts;
 use crate::watch::outage::{HOUR, Hour, Outage};
-use crate::words::{approximate_count, count};
+use crate::words::{Count, approximate_count, count};
 
 /// `outage` is marked in the chart.
 pub(super) fn section(
@@ -55,9 +56,12 @@ fn totals(snapshot: &Snapshot, rows: &[Row<'_>], failed: u64) -> Html {
     let done = completed().map(|completed| completed.total()).reduce(u64::saturating_add);
     let is_estimated = completed().any(|completed| completed.is_estimated);
     let workers = snapshot.workers.iter().filter(|worker| worker.state() == WorkerState::Running).count();
-    let in_state = |label: &str, state: &str, tone: &str, number: fn(&Metrics) -> Option<u64>| {
-        let sum = rows.iter().filter_map(|row| number(&row.queue.metrics)).reduce(u64::saturating_add);
-        linked_total(label, sum, tone, &Search::new(None, Some(state)).url())
+    let sum = |count: fn(&Counts) -> Option<Count>| {
+        let known: Vec<Count> = rows.iter().filter_map(|row| count(&row.counts)).collect();
+        (!known.is_empty()).then(|| known.into_iter().sum::<Count>())
+    };
+    let in_state = |label: &str, state: &str, tone: &str, count: fn(&Counts) -> Option<Count>| {
+        linked_total(label, sum(count), tone, &Search::new(None, Some(state)).url())
     };
     let [waiting, delayed] = super::waiting::filters(rows.iter().map(|row| row.not_due).sum())
         .map(|filter| format!("/search?{filter}"));
@@ -71,25 +75,25 @@ fn totals(snapshot: &Snapshot, rows: &[Row<'_>], failed: u64) -> Html {
                 dt { "Failures, last hour" }
                 dd class=(if failed > 0 { "retry" } else { "z" }) { (count(failed)) }
             }
-            (in_state("Ready", "ready", "", |metrics| metrics.ready))
-            (in_state("In flight", "in_flight", "", |metrics| metrics.in_flight))
-            (linked_total("Waiting", rows.iter().filter_map(Row::waiting).reduce(u64::saturating_add), "", &waiting))
-            (linked_total("Delayed", rows.iter().filter_map(Row::delayed).reduce(u64::saturating_add), "", &delayed))
-            (in_state("Retrying", "retrying", "retry", |metrics| metrics.retrying))
-            (in_state("Dead", DEAD, "dead", |metrics| metrics.dead))
-            (linked_total("Workers", Some(workers as u64), "", "/workers"))
+            (in_state("Ready", "ready", "", |counts| counts.ready))
+            (in_state("In flight", "in_flight", "", |counts| counts.in_flight))
+            (linked_total("Waiting", sum(|counts| counts.waiting), "", &waiting))
+            (linked_total("Delayed", sum(|counts| counts.delayed), "", &delayed))
+            (in_state("Retrying", "retrying", "retry", |counts| counts.retrying))
+            (in_state("Dead", DEAD, "dead", |counts| counts.dead))
+            (linked_total("Workers", Some(Count::from(workers as u64)), "", "/workers"))
         }
     }
 }
 
-fn linked_total(label: &str, number: Option<u64>, tone: &str, url: &str) -> Html {
+fn linked_total(label: &str, number: Option<Count>, tone: &str, url: &str) -> Html {
     html! {
         div {
             dt { (label) }
             @match number {
                 None => dd.z { "–" },
-                Some(0) => dd.z { "0" },
-                Some(number) => dd class=(tone) { a href=(url) { (count(number)) } },
+                Some(Count { number: 0, .. }) => dd.z { "0" },
+                Some(number) => dd class=(tone) { a href=(url) { (number) } },
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::access::Field;
 use crate::exact_json::ExactJson;
 use crate::search::criteria::Search;
 use crate::watch::jobs::BACKLOG_STATES;
-use crate::words::{count, pluralize};
+use crate::words::{count, pluralize, rounded};
 
 /// The most rows for each kind of value. The results of several shards can have more.
 const ROWS_PER_PART: usize = 10;
@@ -53,12 +53,6 @@ pub(super) fn total(backlog: &Backlog) -> String {
         true => format!("about {}", pluralize(rounded(backlog.total), "message")),
         false => pluralize(backlog.total, "message"),
     }
-}
-
-/// Rounds an estimate to two significant digits.
-pub(super) fn rounded(number: u64) -> u64 {
-    let unit = 10_u64.pow(number.checked_ilog10().unwrap_or(0).saturating_sub(1));
-    (number + unit / 2) / unit * unit
 }
 
 fn row(queue: &str, search: &Search, share: &Share, backlog: &Backlog, visitor: &Visitor) -> Option<Html> {

@@ -6,6 +6,7 @@ use vtq::batch::{BatchState, BatchStatus};
 
 use super::error_text::cut;
 use super::{Tab, View, Visitor, cell};
+use crate::privileges::Action;
 use crate::search::criteria::{DEAD, Params, Search};
 use crate::words::{capitalize, count, pluralize};
 
@@ -73,7 +74,8 @@ fn row(batch: &BatchStatus, visitor: &Visitor) -> Html {
     }
 }
 
-pub(crate) fn one(batch: &BatchStatus, visitor: &Visitor) -> View {
+/// `removed` is the number of members that the visitor has just removed by cancelling the batch.
+pub(crate) fn one(batch: &BatchStatus, removed: Option<u64>, visitor: &Visitor) -> View {
     let (id, clock) = (batch.batch_id, &visitor.clock);
     let title = title(batch);
     // A single queue's page is quicker than a search of all queues.
@@ -95,6 +97,7 @@ pub(crate) fn one(batch: &BatchStatus, visitor: &Visitor) -> View {
         p.crumb { a href="/batches" { "Batches" } }
         h1 { (title) }
         p.lead { (capitalize(&batch.why)) "." }
+        @if let Some(removed) = removed { (cancellation(batch, removed)) }
         div.progress #progress {
             (bar(batch))
             p.legend { @for (class, label, number) in counts { span class=(format!("key {class}-key")) { b { (count(number.unsigned_abs())) } " " (label) } } }
@@ -110,9 +113,10 @@ pub(crate) fn one(batch: &BatchStatus, visitor: &Visitor) -> View {
             @if !batch.queues.is_empty() { dt { "Queues" } dd { @for queue in &batch.queues { (super::queue_link(queue)) " " } } }
             dt { "Created" } dd { (clock.to_the_second(batch.created_at)) }
             @for (label, at) in times { @if let Some(at) = at { dt { (label) } dd { (clock.to_the_second(at)) } } }
-            (follow_up("Follow-up on end", batch.on_end_queue.as_deref(), batch.on_end_msg_id))
-            (follow_up("Follow-up on success", batch.on_success_queue.as_deref(), batch.on_success_msg_id))
+            (follow_up("Follow-up on end", batch.on_end_queue.as_deref(), batch.on_end_msg_id, "not sent yet"))
+            (follow_up("Follow-up on success", batch.on_success_queue.as_deref(), batch.on_success_msg_id, unsent_success(batch)))
         }
+        (cancel_form(batch, visitor))
     };
     View { tab: Tab::Batches, ..View::new(title, body, format!("vtq batch show {id}")) }
 }
@@ -129,13 +133,50 @@ fn title(batch: &BatchStatus) -> String {
     }
 }
 
-fn follow_up(label: &str, queue: Option<&str>, id: Option<MessageId>) -> Html {
+/// Renders the form that cancels a batch. It is folded, because an undo does not reopen the batch.
+fn cancel_form(batch: &BatchStatus, visitor: &Visitor) -> Html {
+    let has_effect =
+        batch.state != BatchState::Succeeded && (batch.cancelled_at.is_none() || batch.queued > 0);
+    html! {
+        @if has_effect && visitor.rights.may_act && batch.queues.iter().all(|queue| visitor.may(Action::Undoable, queue)) {
+            details.narrow #cancel {
+                summary { "Cancel the batch…" }
+                p {
+                    "Its queued members are removed, even if they are running. The batch rejects new members, and never sends its follow-up on success. "
+                    "You can restore the members for 24 hours on the page of their queue, but the batch stays cancelled."
+                }
+                div.act { form method="post" action=(format!("/batches/{}/cancel", batch.batch_id)) { button.btn { "Cancel batch " (batch.batch_id) } } }
+            }
+        }
+    }
+}
+
+fn cancellation(batch: &BatchStatus, removed: u64) -> Html {
+    super::notice(&html! {
+        p {
+            b { (pluralize(removed, "message")) " removed." }
+            @if batch.queued > 0 { " " (super::are(batch.queued.unsigned_abs())) " still queued. Cancel again if a transaction had locked them." }
+        }
+    })
+}
+
+/// Says whether the follow-up on success can still be sent.
+fn unsent_success(batch: &BatchStatus) -> &'static str {
+    match batch.cancelled_at {
+        Some(_) => "will not be sent",
+        None if batch.dropped > 0 => "will not be sent, unless the dropped members are restored",
+        None => "not sent yet",
+    }
+}
+
+/// `unsent` describes a follow-up that has no message.
+fn follow_up(label: &str, queue: Option<&str>, id: Option<MessageId>, unsent: &str) -> Html {
     html! {
         @if let Some(queue) = queue {
             dt { (label) }
             dd {
                 @if let Some(id) = id { "sent as " a.m href=(format!("/q/{queue}/{id}")) { (queue) "/" (id) } }
-                @else { "to " (super::queue_link(queue)) ", not sent yet" }
+                @else { "to " (super::queue_link(queue)) ", " (unsent) }
             }
         }
     }

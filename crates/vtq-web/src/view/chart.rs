@@ -6,7 +6,7 @@ use maud::{Html, html};
 
 use super::Visitor;
 use crate::watch::outage::{HOUR, Hour, Outage};
-use crate::words::{Clock, count, duration};
+use crate::words::{Clock, count};
 
 /// Draws the outcomes per minute as stacked bars, with a bracket over the outage. Failures are at the bottom, where a
 /// few of them are still visible.
@@ -81,9 +81,6 @@ fn bracket(outage: &Outage, visitor: &Visitor) -> Html {
         None => format!("since {}", clock.when(outage.from)),
     };
     let mut more = String::new();
-    if outage.to.is_some() {
-        let _ = write!(more, ", {}", duration(outage.duration()));
-    }
     if let Some(why) = outage.errors.first().and_then(|error| super::error_text::failed_with(error, visitor))
     {
         let _ = write!(more, ": {why}");

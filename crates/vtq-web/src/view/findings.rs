@@ -122,10 +122,10 @@ fn is_outdated(finding: &Diagnosis, queue: &QueueSnapshot) -> bool {
 
 /// Describes a finding. States and counts come from the snapshot, so that they agree with the list of queues.
 fn description(finding: &Diagnosis, queue: Option<&QueueSnapshot>, visitor: &Visitor) -> String {
-    let dead_letters = queue.and_then(|queue| queue.metrics.dead.zip(queue.metrics.oldest_dead_age));
+    let dead_letters = queue.and_then(|queue| queue.counts().dead.zip(queue.metrics.oldest_dead_age));
     match (queue, dead_letters) {
         (_, Some((dead, age))) if finding.code == "queue.dead_letters" => {
-            format!("{}, the oldest from {} ago", pluralize(dead, "dead letter"), duration(age))
+            format!("{}, the oldest from {} ago", dead.of("dead letter"), duration(age))
         }
         (Some(queue), _) if reported_state(finding).is_some() => health::summary(queue, visitor),
         _ => finding.says.clone(),

@@ -3,13 +3,16 @@
 use maud::{Html, html};
 use vtq::admin::{HealthState, QueueHealth};
 
-use super::error_text::{cut, name};
-use super::{Visitor, kinds};
+use super::error_text::{cut, failed_with, name};
+use super::{Visitor, blocked, kinds};
 use crate::watch::QueueSnapshot;
 use crate::words::{capitalize, pluralize};
 
 /// Renders the table cell with the state of a queue.
 pub(super) fn cell(queue: &QueueSnapshot, visitor: &Visitor) -> Html {
+    if let Some(summary) = blocked::summary(queue) {
+        return html! { td.retry { div.clipped title=(summary) { (summary) } } };
+    }
     let health = &queue.health;
     let class = match health.state {
         HealthState::Healthy => "why g",
@@ -17,7 +20,8 @@ pub(super) fn cell(queue: &QueueSnapshot, visitor: &Visitor) -> Html {
         _ if health.needs_attention() => "retry",
         _ => "",
     };
-    let cause = last_error(health, visitor).or_else(|| detail(health));
+    let cause =
+        common_error(queue, visitor).or_else(|| last_error(health, visitor)).or_else(|| detail(health));
     html! {
         td class=(class) {
             div.clipped title=[cause.as_deref()] {
@@ -34,6 +38,9 @@ pub(super) fn heading(queue: &QueueSnapshot, visitor: &Visitor) -> (String, Stri
     let period = period(queue, visitor);
     if let Some(kinds) = failing_kinds(&queue.health) {
         return (format!("Jobs of {kinds} in "), format!(" have been failing{period}"));
+    }
+    if let Some(summary) = blocked::summary(queue) {
+        return (String::new(), format!(" has {summary}"));
     }
     let (before, after) = match queue.health.state {
         HealthState::Unreadable => ("", " cannot be read".into()),
@@ -71,7 +78,9 @@ pub(super) fn summary(queue: &QueueSnapshot, visitor: &Visitor) -> String {
 /// Returns the class of the error with which a queue is failing.
 pub(super) fn error_class(queue: &QueueSnapshot) -> Option<&str> {
     let is_failing = matches!(queue.health.state, HealthState::Failing | HealthState::BreakerOpen);
-    queue.health.last_error_class.as_deref().filter(|_| is_failing)
+    let class =
+        queue.common_error.as_ref().map_or(&queue.health.last_error_class, |error| &error.error_class);
+    class.as_deref().filter(|_| is_failing)
 }
 
 /// Returns whether to advise a pause. It would also stop the jobs that succeed, so the whole queue must be failing.
@@ -81,11 +90,13 @@ pub(super) fn advises_pause(queue: &QueueSnapshot) -> bool {
         && !queue.metrics.is_paused
 }
 
-/// Returns the cause of a problem and the last error as sentences. It is empty if the queue has no problem.
-pub(super) fn explanation(health: &QueueHealth, visitor: &Visitor) -> Html {
+/// Returns the cause of a problem and its error as sentences. It is empty if the queue has no problem.
+pub(super) fn explanation(queue: &QueueSnapshot, visitor: &Visitor) -> Html {
+    let health = &queue.health;
     html! {
         @if let Some(detail) = detail(health).filter(|_| health.needs_attention()) { (capitalize(&detail)) ". " }
-        @if let Some(error) = last_error(health, visitor) { "The last error was “" bdi { (error) } "”. " }
+        @if let Some(error) = common_error(queue, visitor) { "The most common error is “" bdi { (error) } "”. " }
+        @else if let Some(error) = last_error(health, visitor) { "The last error was “" bdi { (error) } "”. " }
     }
 }
 
@@ -100,4 +111,8 @@ fn period(queue: &QueueSnapshot, visitor: &Visitor) -> String {
 
 pub(super) fn last_error(health: &QueueHealth, visitor: &Visitor) -> Option<String> {
     name(&health.last_error_class, &None, &health.last_error, visitor)
+}
+
+fn common_error(queue: &QueueSnapshot, visitor: &Visitor) -> Option<String> {
+    failed_with(queue.common_error.as_ref()?, visitor)
 }

@@ -5,14 +5,14 @@ use std::fmt::Write as _;
 use chrono::{DateTime, Utc};
 use maud::{Html, html};
 use serde_json::Value;
-use vtq::admin::{Attempt, Scope, step_advice};
+use vtq::admin::{Attempt, KeyInUse, Scope, step_advice};
 use vtq::results::{JobResult, ResultState};
 use vtq::{MessageId, Reason};
 
 use super::error_text::{self, class_prefix, with_class};
 use super::family::Family;
 use super::payload::{self, Contents};
-use super::{View, Visitor, act_button, steps};
+use super::{View, Visitor, act_button, blocked, steps};
 use crate::access::{Field, Reveal};
 use crate::privileges::Action;
 use crate::search::criteria::{DEAD, Search};
@@ -40,6 +40,10 @@ pub(crate) struct PageData<'a> {
     /// The result, the payload and the headers, if the visitor has requested them.
     pub(crate) contents: Option<Contents>,
     pub(crate) family: Family<'a>,
+    /// Whether it is in flight, and its worker is gone.
+    pub(crate) is_worker_lost: bool,
+    /// The group in which messages wait behind this dead letter.
+    pub(crate) blocked_group: Option<KeyInUse>,
     /// Whether the visitor has requested all steps.
     pub(crate) is_whole: bool,
 }
@@ -115,6 +119,7 @@ pub(crate) fn view(data: &PageData<'_>, visitor: &Visitor) -> View {
             @let advice = data.letter("error_class").and_then(Value::as_str).and_then(step_advice);
             @if let Some(advice) = advice.filter(|_| data.family.retry_button(visitor).is_none()) { " " (advice) }
             (data.family.summary(visitor))
+            @if let Some(group) = &data.blocked_group { " It " (blocked::blocks(data.queue, group, visitor)) }
             @if !data.text("kind").is_empty() {
                 @let list = Search::new(Some(data.queue), data.is_dead().then_some(DEAD));
                 " Its kind is " (super::search::kind_link(&list, data.text("kind"))) "."
@@ -317,6 +322,11 @@ fn title(data: &PageData<'_>, name: &str, visitor: &Visitor) -> String {
             "signal" => format!("{name} is waiting for a signal."),
             "children" => format!("{name} is waiting for its child jobs."),
             "any" => format!("{name} is waiting for one of several steps."),
+            "in_flight" if data.is_worker_lost => {
+                let until = instant(&data.facts["holder"]["until"]);
+                let until = until.map(|at| format!(" until {}", visitor.clock.to_the_second(at)));
+                format!("{name} is held by a lost worker{}.", until.unwrap_or_default())
+            }
             "in_flight" => match (data.delivery_state(), instant(&data.facts["holder"]["since"])) {
                 (Some("stopping"), _) => format!("{name} was interrupted, and is stopping."),
                 (Some("running"), Some(since)) => {
@@ -356,6 +366,7 @@ fn lead(data: &PageData<'_>, visitor: &Visitor) -> Html {
         @else if let Some(since) = instant(&holder["since"]) {
             "Delivery " (facts["read_ct"]) " began at " (clock.to_the_second(since)) (worker(&holder["worker_id"])) ". "
             @match (data.delivery_state(), instant(&holder["until"])) {
+                _ if data.is_worker_lost => "That worker has stopped sending heartbeats. No other can take the message until its lease expires.",
                 (Some("stopping"), _) => "The message runs again when its handler has stopped, or when its lease expires.",
                 (Some("prefetched"), _) => "Its worker has not reported the start of the handler yet.",
                 (_, Some(until)) => { "Unless it is renewed, the lease expires in " (duration(clock.until(until))) "." }

@@ -3,6 +3,7 @@
 mod activity;
 mod backlog;
 pub(crate) mod batches;
+mod blocked;
 mod chart;
 pub(crate) mod dead;
 mod dots;
@@ -15,6 +16,7 @@ pub(crate) mod keys;
 mod kinds;
 pub(crate) mod message;
 pub(crate) mod now;
+pub(crate) mod operations;
 pub(crate) mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_list;
@@ -37,7 +39,7 @@ use vtq::admin::Scope;
 use crate::access::{Access, Kind};
 use crate::privileges::{Action, Privileges};
 use crate::rights::Rights;
-use crate::words::Clock;
+use crate::words::{Clock, Count};
 
 /// If a snapshot is older than this, the page shows when it was taken.
 const OLD: Duration = Duration::from_secs(10);
@@ -211,16 +213,23 @@ fn command(text: &str) -> Html {
     html! { button.cmd type="button" { (text) } }
 }
 
+/// Renders the result of the visitor's last action. The script scrolls to it.
+fn notice(content: &Html) -> Html {
+    html! { div.notice #notice role="status" tabindex="-1" { (content) } }
+}
+
 /// Renders a numeric table cell. A zero is dimmed.
-fn cell(number: Option<u64>, label: &str, class: Option<&str>) -> Html {
-    let text = number.map_or_else(|| "–".to_owned(), crate::words::count);
-    let tone = if number.unwrap_or(0) == 0 { "z" } else { class.unwrap_or_default() };
+fn cell(count: Option<impl Into<Count>>, label: &str, class: Option<&str>) -> Html {
+    let count: Option<Count> = count.map(Into::into);
+    let text = count.map_or_else(|| "–".to_owned(), |count| count.to_string());
+    let tone = if count.unwrap_or_default().number == 0 { "z" } else { class.unwrap_or_default() };
     html! { td class=(format!("n {tone}")) data-l=(label) { (text) } }
 }
 
 /// `1 message is`, `7 messages are`.
-fn are(messages: u64) -> String {
-    format!("{} {}", crate::words::pluralize(messages, "message"), if messages == 1 { "is" } else { "are" })
+fn are(messages: impl Into<Count>) -> String {
+    let messages: Count = messages.into();
+    format!("{} {}", messages.of("message"), if messages.number == 1 { "is" } else { "are" })
 }
 
 /// `1 message was`, `7 messages were`.

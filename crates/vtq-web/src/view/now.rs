@@ -7,12 +7,13 @@ use vtq::admin::{Diagnosis, HealthState};
 
 use super::error_text::{class_prefix, with_class, with_errors};
 use super::queue_list::{self, Row, Selection, urgency};
-use super::{View, Visitor, activity, command, findings, health, kinds, running};
+use super::{View, Visitor, activity, blocked, command, findings, health, kinds, running};
 use crate::watch::completions::Completions;
+use crate::watch::counts::Counts;
 use crate::watch::delayed::{DueShares, not_due};
 use crate::watch::outage::{HOUR, Outage};
 use crate::watch::{QueueSnapshot, Snapshot};
-use crate::words::{count, duration, pluralize};
+use crate::words::{Count, count, duration, pluralize};
 
 /// The data that the overview needs in addition to the snapshot.
 #[derive(Debug, Default)]
@@ -36,15 +37,17 @@ pub(crate) enum Headline<'a> {
     Unhealthy(&'a QueueSnapshot),
     /// More deliveries than usual are failing in a queue that is healthy or paused.
     Spike(&'a QueueSnapshot, &'a Outage),
+    /// A lost worker or a dead letter keeps jobs of a healthy queue from running.
+    Blocked(&'a QueueSnapshot),
     Failed(&'a QueueSnapshot, &'a Outage),
-    Dead(&'a QueueSnapshot, u64),
+    Dead(&'a QueueSnapshot, Count),
     /// The queues are healthy, but doctor has this many warnings and errors.
     Issues(u64),
     Well,
 }
 
 impl<'a> Headline<'a> {
-    /// Chooses the most urgent problem. Unhealthy queues rank first, then ongoing outages, then past ones.
+    /// Chooses the most urgent problem. Unhealthy queues rank first, then ongoing outages, blocked jobs and past outages.
     pub(crate) fn of(snapshot: &'a Snapshot) -> Self {
         let outages = || snapshot.queues.iter().filter_map(|queue| Some((queue, queue.outage.as_ref()?)));
         let worst = |goes_on: bool| {
@@ -67,13 +70,16 @@ impl<'a> Headline<'a> {
         if let Some((queue, outage)) = worst(true) {
             return Self::Spike(queue, outage);
         }
+        if let Some(queue) = snapshot.queues.iter().find(|queue| blocked::summary(queue).is_some()) {
+            return Self::Blocked(queue);
+        }
         // A past outage is reported only while some of its dead letters remain.
         if let Some((queue, outage)) = worst(false) {
             return Self::Failed(queue, outage);
         }
         let most = snapshot.queues.iter().max_by_key(|queue| queue.metrics.dead);
-        match most.and_then(|queue| Some((queue, queue.metrics.dead?))) {
-            Some((queue, dead)) if dead > 0 => Self::Dead(queue, dead),
+        match most.and_then(|queue| Some((queue, queue.counts().dead?))) {
+            Some((queue, dead)) if dead.number > 0 => Self::Dead(queue, dead),
             _ => Self::Well,
         }
     }
@@ -93,7 +99,7 @@ impl<'a> Headline<'a> {
         match self {
             Self::Spike(_, outage) if outage.died == 0 => "pending",
             Self::Away | Self::Unhealthy(_) | Self::Spike(..) => "urgent",
-            Self::Failed(..) | Self::Dead(..) | Self::Issues(_) => "pending",
+            Self::Blocked(_) | Self::Failed(..) | Self::Dead(..) | Self::Issues(_) => "pending",
             Self::NoQueue | Self::Well => "well",
         }
     }
@@ -104,7 +110,7 @@ impl<'a> Headline<'a> {
             Self::Spike(queue, outage) | Self::Failed(queue, outage) => Some((queue, Some(outage))),
             Self::Unhealthy(queue) => Some((queue, ongoing_outage(queue))),
             Self::Dead(queue, _) => Some((queue, None)),
-            Self::Away | Self::NoQueue | Self::Issues(_) | Self::Well => None,
+            Self::Away | Self::NoQueue | Self::Blocked(_) | Self::Issues(_) | Self::Well => None,
         }
     }
 
@@ -130,7 +136,7 @@ fn failing_kind(queue: &QueueSnapshot) -> Option<&str> {
     }
 }
 
-pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) -> View {
+pub(crate) fn view<'a>(snapshot: &'a Snapshot, data: &PageData<'_>, visitor: &Visitor) -> View {
     let found = |except| findings::select(data.findings.unwrap_or_default(), snapshot, except);
     let headline = match data.error {
         Some(_) => Headline::Away,
@@ -139,10 +145,10 @@ pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) 
     let (title, head, act) = describe(&headline, snapshot, data, visitor);
     let (queue, outage) = headline.queue().unzip();
     let due_share = |queue: &QueueSnapshot| data.due_shares.as_ref()?.get(queue.name()).copied();
-    let row = |queue| Row {
-        queue,
-        completed: data.completions.as_ref().and_then(|all| all.of(queue)),
-        not_due: not_due(&queue.metrics, due_share(queue)),
+    let row = |queue: &'a QueueSnapshot| {
+        let completed = data.completions.as_ref().and_then(|all| all.of(queue));
+        let not_due = not_due(&queue.metrics, due_share(queue));
+        Row { queue, counts: Counts::new(&queue.metrics, not_due), completed, not_due }
     };
     let rows: Vec<_> = snapshot.queues.iter().map(row).collect();
     let body = html! {
@@ -158,6 +164,7 @@ pub(crate) fn view(snapshot: &Snapshot, data: &PageData<'_>, visitor: &Visitor) 
             (activity::section(snapshot, &rows, outage.flatten(), visitor))
             (queue_list::section(&rows, &data.selection, &running::link_to_long_jobs(data.running, visitor), visitor))
         }
+        (blocked::lost_jobs(&snapshot.queues, visitor))
         (running::on_overview(data.running, visitor))
     };
     let title = with_class(headline.error_class(), &title);
@@ -218,7 +225,7 @@ fn describe(
             let head = html! {
                 h1 { (class) (before) (link(queue)) (after) "." }
                 (advice(&html! {
-                    (health::explanation(&queue.health, visitor))
+                    (health::explanation(queue, visitor))
                     @if let Some(outage) = ongoing_outage(queue).filter(|outage| outage.died > 0) {
                         (impact(queue, outage, visitor))
                     }
@@ -265,6 +272,13 @@ fn describe(
             let title = format!("{kind}{} has had more failures than usual {since}.", queue.name());
             (title, head, Some(outage_actions(queue)))
         }
+        Headline::Blocked(queue) => {
+            let (_, after) = health::heading(queue, visitor);
+            let section = if queue.blocked.lost_jobs.is_empty() { "blocked" } else { "lost" };
+            let act =
+                html! { a.btn href=(format!("/q/{}#{section}", queue.name())) { "View what is blocked" } };
+            (format!("{}{after}.", queue.name()), html! { h1 { (link(queue)) (after) "." } }, Some(act))
+        }
         Headline::Failed(queue, outage) => {
             let end = outage.to.unwrap_or(snapshot.at);
             let span = format!("{} to {}", clock.when(outage.from), clock.when(end));
@@ -273,7 +287,7 @@ fn describe(
             let works = match queue.was_done_since(end) {
                 _ if fails > done => "It is failing again.",
                 true => "It has recovered.",
-                false => "The outage appears resolved.",
+                false => "No job has been seen to succeed since.",
             };
             let head = html! {
                 h1 { (class) (link(queue)) " failed from " (span) ". " (works) }
@@ -289,12 +303,12 @@ fn describe(
             (format!("{} failed from {span}. {works}", queue.name()), head, Some(act))
         }
         Headline::Dead(queue, dead) => {
-            let all: u64 = snapshot.queues.iter().filter_map(|queue| queue.metrics.dead).sum();
+            let all: Count = snapshot.queues.iter().filter_map(|queue| queue.counts().dead).sum();
             let title = format!("No current failures. {} in dead-letter queues.", super::are(all));
             let head = html! {
                 h1 { (title) }
                 (advice(&html! {
-                    (link(queue)) " has " b { (pluralize(*dead, "dead letter")) } ". "
+                    (link(queue)) " has " b { (dead.of("dead letter")) } ". "
                     @if let Some(age) = queue.metrics.oldest_dead_age { "The oldest was dead-lettered " (duration(age)) " ago. " }
                     "Check the cause before you retry."
                 }))

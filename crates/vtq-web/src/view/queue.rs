@@ -5,15 +5,17 @@ use std::time::Duration;
 use maud::{Html, html};
 use serde_json::{Map, Value};
 use vtq::Backoff;
-use vtq::admin::{Act, ShardDifference};
+use vtq::admin::ShardDifference;
 
 use super::history::{self, Selection};
-use super::{View, Visitor, error_text, health, kinds, workers};
+use super::operations::Operations;
+use super::{View, Visitor, blocked, error_text, health, kinds, workers};
 use crate::privileges::Action;
+use crate::watch::counts::Counts;
 use crate::watch::delayed::{due_share, not_due};
 use crate::watch::history::History;
 use crate::watch::{DlqSummary, QueueSnapshot, Snapshot};
-use crate::words::{capitalize, count, duration, number, pluralize};
+use crate::words::{Count, capitalize, duration, number};
 
 /// The options that determine the time to a dead letter. They are listed first.
 const RETRY_OPTIONS: [&str; 2] = ["max_attempts", "backoff"];
@@ -25,10 +27,7 @@ pub(crate) struct PageData<'a> {
     /// The differences between shards, for all queues.
     pub(crate) differences: &'a [ShardDifference],
     pub(crate) dlq_summary: Option<&'a DlqSummary>,
-    /// The recent operations that can be undone.
-    pub(crate) acts: &'a [Act],
-    /// The IDs of those that the visitor's token may not undo.
-    pub(crate) foreign_acts: &'a [i64],
+    pub(crate) operations: Operations<'a>,
     pub(crate) jobs: &'a crate::watch::jobs::QueueJobs,
     pub(crate) history: Option<&'a History>,
     pub(crate) selection: &'a Selection,
@@ -43,11 +42,12 @@ pub(crate) fn view(
     let metrics = &queue.metrics;
     let name = queue.name();
     let dead = metrics.dead.unwrap_or(0);
-    let (class, title) = (health::error_class(queue), title(queue, dead, visitor));
+    let (class, title) = (health::error_class(queue), title(queue, visitor));
     let body = html! {
         p.crumb { a href="/" { "Overview" } }
         h1 { (error_text::class_prefix(class)) (title) }
-        p.lead { (health::explanation(&queue.health, visitor)) @if queue.is_readable() { (lead(queue)) } }
+        p.lead { (health::explanation(queue, visitor)) @if queue.is_readable() { (lead(queue)) } }
+        (data.operations.notice(visitor))
         div.act {
             @if let Some(failing) = queue.health.failing_kinds.first() { (kinds::actions(queue, &failing.kind)) }
             @else if dead > 0 { a.btn href=(format!("/q/{name}/dead")) { "View dead letters" } }
@@ -57,10 +57,12 @@ pub(crate) fn view(
             a.btn.quiet href=(format!("/q/{name}/keys")) { "View keys in use" }
         }
         (flow(queue, not_due(metrics, data.jobs.waiting.as_ref().and_then(|counts| due_share(counts)))))
+        (blocked::lost_jobs(std::slice::from_ref(queue), visitor))
+        (blocked::groups(queue, visitor))
         @if let Some(counts) = &data.jobs.waiting { (super::waiting::section(name, counts, visitor)) }
-        (super::backlog::section(name, data.jobs.backlog.as_deref(), visitor))
+        (super::backlog::section(name, data.jobs.backlog.as_ref(), visitor))
         (super::running::of_queue(name, data.jobs.running.as_deref(), visitor))
-        (recent_acts(name, data.acts, data.foreign_acts, visitor))
+        (data.operations.section(visitor))
         @if let Some(history) = data.history {
             (history::section(name, history, data.selection, &kinds::table(queue, history, data.selection, visitor), visitor))
         }
@@ -68,11 +70,11 @@ pub(crate) fn view(
         (workers::stuck_handlers(&serving, Some(name), visitor))
         section #workers {
             h2 { "Workers" }
-            (workers::table(&serving, false, visitor))
+            (workers::table(&serving, snapshot, false, visitor))
         }
         section #settings {
             h2 { "Settings" }
-            (settings(queue, data, visitor))
+            (settings(queue, data))
         }
     };
     View {
@@ -85,13 +87,14 @@ pub(crate) fn view(
     }
 }
 
-fn title(queue: &QueueSnapshot, dead: u64, visitor: &Visitor) -> String {
+fn title(queue: &QueueSnapshot, visitor: &Visitor) -> String {
     let (before, after) = health::heading(queue, visitor);
     let state = format!("{before}{}{after}", queue.name());
-    match dead {
-        0 => format!("{state}."),
-        _ if !queue.health.failing_kinds.is_empty() => format!("{state}."),
-        _ => format!("{state}. It has {}.", pluralize(dead, "dead letter")),
+    match queue.counts().dead {
+        Some(dead) if dead.number > 0 && queue.health.failing_kinds.is_empty() => {
+            format!("{state}. It has {}.", dead.of("dead letter"))
+        }
+        _ => format!("{state}."),
     }
 }
 
@@ -109,49 +112,15 @@ fn lead(queue: &QueueSnapshot) -> String {
     format!("{why}{workers}{oldest}")
 }
 
-/// Lists the operations of the last day, each with an undo button.
-fn recent_acts(queue: &str, acts: &[Act], foreign_acts: &[i64], visitor: &Visitor) -> Html {
-    html! {
-        @if !acts.is_empty() {
-            section #acts {
-                h2 { "Recent operations" }
-                ul.finds {
-                    @for act in acts {
-                        li {
-                            i { (visitor.clock.when(act.began_at)) }
-                            p {
-                                (describe_act(act)) " by " span.m { (act.role) } "."
-                                " " span { "Can be undone until " (visitor.clock.when(act.kept_until)) "." }
-                            }
-                            @if !foreign_acts.contains(&act.id) {
-                                (super::act_button(&format!("/q/{queue}/undo?act={}", act.id), "Undo", false, &format!("vtq undo {queue}/{}", act.id), visitor.may(Action::Undoable, queue)))
-                            }
-                        }
-                    }
-                }
-            }
-        }
-    }
-}
-
-fn describe_act(act: &Act) -> String {
-    let (noun, verb) = match act.verb.as_str() {
-        "cancel" => ("message", "cancelled"),
-        "move" => ("message", "moved"),
-        "purge" => ("dead letter", "purged"),
-        _ => ("dead letter", "retried"),
-    };
-    format!("{} {verb}", pluralize(act.messages, noun))
-}
-
 /// Draws the state diagram with a count for each state. The counts link to the messages.
 fn flow(queue: &QueueSnapshot, not_due: u64) -> Html {
-    let metrics = &queue.metrics;
-    let shown = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), count);
-    let done = queue.done_last_minute();
+    let counts = Counts::new(&queue.metrics, not_due);
+    let done = queue.throughput.as_ref().and_then(|throughput| {
+        Some(Count { number: throughput.done?, is_estimated: throughput.is_estimated })
+    });
     let queue_name = queue.name();
     let [waiting, delayed] = super::waiting::filters(not_due);
-    let node = |class: &str, number: Option<u64>, name: &str, state: &str| {
+    let node = |class: &str, count: Option<Count>, name: &str, state: &str| {
         let path = match state {
             "dead" => format!("/q/{queue_name}/dead"),
             "waiting" => format!("/q/{queue_name}/messages?{waiting}"),
@@ -161,20 +130,24 @@ fn flow(queue: &QueueSnapshot, not_due: u64) -> Html {
         html! {
             div class=(format!("node {class}")) {
                 dt { (name) }
-                dd.z[number.unwrap_or(0) == 0] { @if number > Some(0) { a href=(path) { (shown(number)) } } @else { (shown(number)) } }
+                @match count {
+                    None => dd.z { "–" },
+                    Some(Count { number: 0, .. }) => dd.z { "0" },
+                    Some(count) => dd { a href=(path) { (count) } },
+                }
             }
         }
     };
     html! {
         div.flow #flow {
             dl {
-                (node("later", metrics.delayed.map(|number| number + not_due), "delayed", "delayed"))
-                @if metrics.waiting > Some(not_due) { (node("keyed", metrics.waiting.map(|number| number - not_due), "waiting for a key", "waiting")) }
-                (node("ready", metrics.ready, "ready", "ready"))
-                (node("flight", metrics.in_flight, "in flight", "in_flight"))
+                (node("later", counts.delayed, "delayed", "delayed"))
+                @if queue.metrics.waiting > Some(not_due) { (node("keyed", counts.waiting, "waiting for a key", "waiting")) }
+                (node("ready", counts.ready, "ready", "ready"))
+                (node("flight", counts.in_flight, "in flight", "in_flight"))
                 (node("done", done, "done, last minute", "done"))
-                (node("retry", metrics.retrying, "retrying", "retrying"))
-                (node("dead", metrics.dead, "dead", "dead"))
+                (node("retry", counts.retrying, "retrying", "retrying"))
+                (node("dead", counts.dead, "dead", "dead"))
             }
             // These are the arrows between the states. They are hidden on narrow screens.
             div.to-ready aria-hidden="true" {} div.to-flight aria-hidden="true" {} div.to-done aria-hidden="true" {}
@@ -184,21 +157,12 @@ fn flow(queue: &QueueSnapshot, not_due: u64) -> Html {
     }
 }
 
-fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Html {
+fn settings(queue: &QueueSnapshot, data: &PageData<'_>) -> Html {
     let Some(options) = data.options else { return html! { p.why { "The settings could not be loaded." } } };
     let row = |(name, value): (&String, &Value)| html! { dt.m { (name) } dd { (setting(name, value)) } };
     let mut others: Vec<_> =
         options.iter().filter(|(name, _)| !RETRY_OPTIONS.contains(&name.as_str())).collect();
     others.sort_by_key(|(name, _)| *name);
-    let outage = queue.outage.as_ref().filter(|outage| outage.died > 0);
-    let enough = data
-        .dlq_summary
-        .zip(outage.as_ref())
-        // More attempts only help messages that ran out of them.
-        .filter(|(dlq_summary, outage)| {
-            dlq_summary.cause_of(outage).is_some_and(|cause| cause.reason == "attempts_exhausted")
-        })
-        .and_then(|(dlq_summary, outage)| dlq_summary.enough_attempts(outage));
     html! {
         @for difference in data.differences.iter().filter(|difference| difference.affects(queue.name())) {
             p.why {
@@ -212,9 +176,6 @@ fn settings(queue: &QueueSnapshot, data: &PageData<'_>, visitor: &Visitor) -> Ht
                 dt { "Time to dead letter" }
                 dd {
                     @if dead_after.waits_expected.is_zero() { "immediate" } @else { (duration(dead_after.waits_expected)) }
-                    @if let Some((enough, outage)) = enough.zip(outage) {
-                        " (" (enough) " attempts would have outlasted the outage at " (visitor.clock.when(outage.from)) ")"
-                    }
                 }
             }
             @for option in others { (row(option)) }

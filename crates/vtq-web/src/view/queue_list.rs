@@ -6,10 +6,11 @@ use maud::{Html, html};
 use serde::Deserialize;
 use vtq::admin::HealthState;
 
-use super::{Visitor, cell, chart, health};
+use super::{Visitor, blocked, cell, chart, health};
 use crate::search::criteria::Params;
 use crate::watch::QueueSnapshot;
 use crate::watch::completions::Completed;
+use crate::watch::counts::Counts;
 use crate::watch::outage::HOUR;
 use crate::words::{approximate_count, count, duration};
 
@@ -26,20 +27,13 @@ pub(crate) struct Selection {
 /// A queue, and its completions if they are known.
 pub(super) struct Row<'a> {
     pub(super) queue: &'a QueueSnapshot,
+    pub(super) counts: Counts,
     pub(super) completed: Option<Completed>,
     /// The messages in the state `waiting` that are not due yet. They are shown as delayed.
     pub(super) not_due: u64,
 }
 
 impl Row<'_> {
-    pub(super) fn waiting(&self) -> Option<u64> {
-        Some(self.queue.metrics.waiting? - self.not_due)
-    }
-
-    pub(super) fn delayed(&self) -> Option<u64> {
-        Some(self.queue.metrics.delayed? + self.not_due)
-    }
-
     fn done(&self) -> Option<u64> {
         self.completed.as_ref().map(Completed::total)
     }
@@ -59,8 +53,8 @@ const SUBSETS: [Choice<bool>; 4] = [
 const COLUMNS: [Choice<Option<u64>>; 8] = [
     ("ready", "Ready", |row| row.queue.metrics.ready),
     ("in_flight", "In flight", |row| row.queue.metrics.in_flight),
-    ("waiting", "Waiting", |row| row.waiting()),
-    ("delayed", "Delayed", |row| row.delayed()),
+    ("waiting", "Waiting", |row| Some(row.counts.waiting?.number)),
+    ("delayed", "Delayed", |row| Some(row.counts.delayed?.number)),
     ("retrying", "Retrying", |row| row.queue.metrics.retrying),
     ("dead", "Dead", |row| row.queue.metrics.dead),
     ("oldest", "Oldest ready", |row| row.queue.metrics.oldest_ready_age?.as_millis().try_into().ok()),
@@ -109,7 +103,8 @@ pub(super) fn urgency(queue: &QueueSnapshot) -> impl Ord + use<> {
     let (health, metrics) = (&queue.health, &queue.metrics);
     let state =
         if health.state == HealthState::Unreadable { HealthState::FallingBehind } else { health.state };
-    let problems = (metrics.retrying > Some(0), metrics.dead, metrics.is_paused);
+    let problems =
+        (blocked::summary(queue).is_some(), metrics.retrying > Some(0), metrics.dead, metrics.is_paused);
     Reverse((health.needs_attention().then_some(state), problems))
 }
 
@@ -166,20 +161,19 @@ fn form(selection: &Selection) -> Html {
 }
 
 fn row(row: &Row<'_>, visitor: &Visitor) -> Html {
-    let Row { queue, completed, .. } = row;
+    let Row { queue, counts, completed, .. } = row;
     let is_estimated = completed.as_ref().is_some_and(|completed| completed.is_estimated);
     let minutes = completed.as_ref().map_or(&[0; HOUR], |completed| &completed.minutes);
-    let metrics = &queue.metrics;
-    let age = metrics.oldest_ready_age.map(duration);
+    let age = queue.metrics.oldest_ready_age.map(duration);
     html! {
         tr {
             td { (super::queue_link(queue.name())) }
-            (cell(metrics.ready, "ready", None))
-            (cell(metrics.in_flight, "in flight", None))
-            (cell(row.waiting(), "waiting", None))
-            (cell(row.delayed(), "delayed", None))
-            (cell(metrics.retrying, "retrying", Some("retry")))
-            (cell(metrics.dead, "dead", Some("dead")))
+            (cell(counts.ready, "ready", None))
+            (cell(counts.in_flight, "in flight", None))
+            (cell(counts.waiting, "waiting", None))
+            (cell(counts.delayed, "delayed", None))
+            (cell(counts.retrying, "retrying", Some("retry")))
+            (cell(counts.dead, "dead", Some("dead")))
             td.n.z[age.is_none()] data-l="oldest ready" { (age.as_deref().unwrap_or("–")) }
             td.n.z[row.done().unwrap_or(0) == 0] data-l="completed" { (approximate_count(row.done(), is_estimated)) }
             td.g.hide-m { @if queue.is_readable() { (chart::outcomes_spark(&queue.hour, minutes)) } }

@@ -6,7 +6,7 @@ pub(crate) mod runs;
 use maud::{Html, html};
 use vtq::schedule::{ScheduleInfo, ScheduleOutcome, ScheduleState};
 
-use self::parts::{buttons, is_late, next_run, page_of, selection, sent_notice, state};
+use self::parts::{buttons, is_late, next_run, page_of, report, selection, state};
 use super::{Tab, View, Visitor};
 use crate::search::criteria::Params;
 use crate::words::{Clock, capitalize, count, number};
@@ -19,7 +19,7 @@ pub(crate) fn view(schedules: &[Row], params: &Params, visitor: &Visitor) -> Vie
     let title = title(schedules, &visitor.clock);
     let body = html! {
         h1 { (title) }
-        @for (schedule, _) in schedules { (sent_notice(schedule, params)) }
+        @for (schedule, _) in schedules { (report(schedule, params)) }
         @if schedules.is_empty() {
             p.lead { "A schedule sends a message at the times of a cron expression, or at an interval. To add one, run: " (super::command("vtq schedule add nightly --cron '30 2 * * *' --queue reports --message '\"nightly\"'")) }
         } @else {

@@ -47,7 +47,7 @@ pub(super) fn signal_forms(name: &str, steps: &[Value], is_offered: bool) -> Htm
                         None => { input name="name" aria-label="Name of the signal" placeholder="Name of the signal" required; }
                     }
                     input name="value" aria-label="Value of the signal, as JSON" placeholder="Value as JSON, such as true" autocomplete="off" spellcheck="false";
-                    button.btn { "Send the signal" @if let Some(signal) = signal { " “" bdi { (error_text::cut(signal, 24)) } "”" } }
+                    button.btn { span { "Send the signal" @if let Some(signal) = signal { " “" bdi { (error_text::cut(signal, usize::MAX)) } "”" } } }
                 }
             } @else {
                 div.act { (command(&format!("vtq signal {name} {} VALUE", vtq::shell_word(signal.unwrap_or("NAME"))))) }
@@ -66,7 +66,7 @@ pub(super) fn retry_form(name: &str, steps: &[Value]) -> Html {
                 select name="step" aria-label="The first step to repeat" required {
                     // A preselected step would suggest repeating a charge.
                     option value="" { "Choose a step" }
-                    @for step in names { option value=(step) { (error_text::cut(step, 60)) } }
+                    @for step in names { option value=(step) { (error_text::cut(step, usize::MAX)) } }
                 }
                 button.btn.quiet { "Retry from this step…" }
             }

@@ -4,11 +4,10 @@ use maud::{Html, html};
 use vtq::admin::WaitCount;
 
 use super::Visitor;
-use super::backlog::rounded;
 use super::error_text::cut;
 use crate::access::Field;
 use crate::search::criteria::Search;
-use crate::words::{capitalize, count, duration, state_name};
+use crate::words::{capitalize, count, duration, rounded, state_name};
 
 /// The most rows for suspended jobs. Step names that contain an index can make thousands.
 const MAX_STEPS: usize = 8;

@@ -4,10 +4,12 @@ use maud::{Html, html};
 use vtq::admin::{WorkerInfo, WorkerState};
 
 use super::{Tab, View, Visitor};
+use crate::watch::Snapshot;
 use crate::watch::jobs::Running;
 use crate::words::{capitalize, count, duration, number};
 
-pub(crate) fn view(workers: &[WorkerInfo], jobs: Option<&Running>, visitor: &Visitor) -> View {
+pub(crate) fn view(snapshot: &Snapshot, jobs: Option<&Running>, visitor: &Visitor) -> View {
+    let workers = &snapshot.workers;
     let running = workers.iter().filter(|worker| worker.state() == WorkerState::Running).count() as u64;
     let gone = workers
         .iter()
@@ -33,9 +35,10 @@ pub(crate) fn view(workers: &[WorkerInfo], jobs: Option<&Running>, visitor: &Vis
         @if all.is_empty() {
             p.lead { "Workers that shut down cleanly are removed from this list. To start a worker that runs a command for each message, run: " (super::command("vtq start --queues QUEUE --exec 'COMMAND'")) }
         } @else {
-            section.first { h2.sr { "Workers" } (table(&all, true, visitor)) }
+            section.first { h2.sr { "Workers" } (table(&all, snapshot, true, visitor)) }
             (stuck_handlers(&all, None, visitor))
         }
+        (super::blocked::lost_jobs(&snapshot.queues, visitor))
         (super::running::of_workers(jobs, visitor))
     };
     View { tab: Tab::Workers, ..View::new(title, body, "vtq status") }
@@ -71,7 +74,7 @@ pub(super) fn stuck_handlers(workers: &[&WorkerInfo], queue: Option<&str>, visit
 }
 
 /// Renders one row per worker. `serves` adds a column with its queues.
-pub(super) fn table(workers: &[&WorkerInfo], serves: bool, visitor: &Visitor) -> Html {
+pub(super) fn table(workers: &[&WorkerInfo], snapshot: &Snapshot, serves: bool, visitor: &Visitor) -> Html {
     if workers.is_empty() {
         return html! { p.why { "No registered workers. SQL workers are listed only if they set vtq.worker." } };
     }
@@ -90,7 +93,7 @@ pub(super) fn table(workers: &[&WorkerInfo], serves: bool, visitor: &Visitor) ->
                     tr {
                         td { span.m { (worker.id) } @if state != WorkerState::Running { " " span.retry { (state) } } }
                         @if serves { td { (worker.queues.join(", ")) } }
-                        td.n data-l="in flight" { (count(worker.in_flight.unsigned_abs().into())) }
+                        td.n data-l="in flight" { (count(in_flight(worker, snapshot))) }
                         td.n data-l="heartbeat" { (duration(worker.heartbeat_age)) " ago" }
                         td.n data-l="last read" { @match worker.last_claim_age { Some(age) => { (duration(age)) " ago" }, None => "–" } }
                         td data-l="started" { (visitor.clock.when(worker.started_at)) }
@@ -99,4 +102,13 @@ pub(super) fn table(workers: &[&WorkerInfo], serves: bool, visitor: &Visitor) ->
             }
         }
     }
+}
+
+/// Returns how many jobs a worker holds. The last heartbeat of a lost worker has a count that outlasts its leases.
+fn in_flight(worker: &WorkerInfo, snapshot: &Snapshot) -> u64 {
+    if worker.state() != WorkerState::Gone {
+        return worker.in_flight.unsigned_abs().into();
+    }
+    let lost_jobs = snapshot.queues.iter().flat_map(|queue| &queue.blocked.lost_jobs);
+    lost_jobs.filter(|job| job.worker_id == worker.id).count() as u64
 }

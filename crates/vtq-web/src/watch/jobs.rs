@@ -7,6 +7,7 @@ use vtq::admin::{Backlog, MessageFilter, RunningMessage, WaitCount};
 use vtq::{Queue, Vtq};
 
 use super::cache::Cached;
+use super::counts::{aligned_backlog, aligned_waits};
 use super::delayed::{self, DueShares};
 use super::snapshot::{QueueSnapshot, Snapshot};
 use crate::mutex::lock;
@@ -26,8 +27,8 @@ pub(crate) type Running = Vec<(String, RunningMessage)>;
 #[derive(Debug, Default)]
 pub(crate) struct QueueJobs {
     pub(crate) running: Option<Arc<Running>>,
-    pub(crate) backlog: Option<Arc<Backlog>>,
-    pub(crate) waiting: Option<Arc<Vec<WaitCount>>>,
+    pub(crate) backlog: Option<Backlog>,
+    pub(crate) waiting: Option<Vec<WaitCount>>,
 }
 
 type QueueCaches = (Cached<Running>, Cached<Backlog>, Cached<Vec<WaitCount>>);
@@ -50,7 +51,8 @@ impl Jobs {
     /// Returns the jobs that have run longest in all queues, or `None` while a slow first query is running.
     pub(crate) async fn running(&self, vtq: &Vtq, snapshot: &Snapshot) -> Option<Arc<Running>> {
         let busy = snapshot.queues.iter().filter(|queue| queue.metrics.in_flight > Some(0));
-        let queues: Vec<Queue> = busy.filter_map(|queue| vtq.queue(queue.name()).ok()).collect();
+        let queues: Vec<_> =
+            busy.filter_map(|queue| Some((vtq.queue(queue.name()).ok()?, lost_workers(queue)))).collect();
         if queues.is_empty() {
             return None;
         }
@@ -67,7 +69,7 @@ impl Jobs {
         let (running, backlog, waiting) = self.caches(queue);
         let running = async {
             metrics.in_flight.filter(|in_flight| *in_flight > 0)?;
-            running.get_soon(longest_running(vec![queue.clone()])).await.ok()?
+            running.get_soon(longest_running(vec![(queue.clone(), lost_workers(snapshot))])).await.ok()?
         };
         let backlog = async {
             (metrics.ready? + metrics.waiting? >= MIN_BACKLOG).then_some(())?;
@@ -77,7 +79,11 @@ impl Jobs {
         };
         let waiting = async { waiting.get_soon(wait_counts(queue.clone())).await.ok()? };
         let (running, backlog, waiting) = tokio::join!(running, backlog, waiting);
-        QueueJobs { running, backlog, waiting }
+        QueueJobs {
+            running,
+            backlog: backlog.map(|backlog| aligned_backlog(&backlog, metrics)),
+            waiting: waiting.map(|waits| aligned_waits(&waits, metrics)),
+        }
     }
 
     /// Counts a queue's messages by why they are not running.
@@ -102,11 +108,18 @@ async fn wait_counts(queue: Queue) -> vtq::Result<Vec<WaitCount>> {
     queue.wait_counts().await
 }
 
-/// A queue that cannot be read is omitted. Its health reports that.
-async fn longest_running(queues: Vec<Queue>) -> vtq::Result<Running> {
+/// Returns the worker of each job that a lost worker holds.
+fn lost_workers(queue: &QueueSnapshot) -> Vec<String> {
+    queue.blocked.lost_jobs.iter().map(|job| job.worker_id.clone()).collect()
+}
+
+/// Each queue comes with its `lost_workers`, whose jobs are not running. A queue that cannot be read is omitted. Its
+/// health reports that.
+async fn longest_running(queues: Vec<(Queue, Vec<String>)>) -> vtq::Result<Running> {
     let mut all = Running::new();
-    for queue in queues {
-        let found = queue.running(MAX_RUNNING).await.unwrap_or_default();
+    for (queue, lost) in queues {
+        let mut found = queue.running(MAX_RUNNING + lost.len() as u16).await.unwrap_or_default();
+        found.retain(|job| job.worker_id.as_ref().is_none_or(|id| !lost.contains(id)));
         all.extend(found.into_iter().map(|job| (queue.name().to_string(), job)));
     }
     all.sort_by_key(|(_, job)| job.started_at);

@@ -1,8 +1,11 @@
 //! The queries behind the web UI, cached and shared by all viewers.
 
+pub(crate) mod blocked;
 mod cache;
 pub(crate) mod completions;
+pub(crate) mod counts;
 pub(crate) mod delayed;
+mod errors;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod outage;
@@ -17,16 +20,17 @@ use chrono::{DateTime, TimeDelta, Utc};
 use tokio::time::{sleep, timeout};
 use vtq::admin::{
     Cause, Common, DeadLetter, DeadLetterCounts, Deaths, Diagnosis, Exact, KindTotals, RedriveFilter,
-    ShardDifference, Simulation, TimeToDeadLetter, Totals,
+    ShardDifference, TimeToDeadLetter, Totals,
 };
 use vtq::schedule::ScheduleOutcome;
 use vtq::worker::WorkerHealth;
 use vtq::{MessageId, Queue, ShardCounters, Vtq};
 
+use self::blocked::Blocked;
 use self::cache::{Cached, REFRESH_WAIT};
 use self::completions::Completions;
 use self::history::{History, Period};
-use self::outage::{Hour, Outage};
+use self::outage::{Hour, Outage, RECOVERY};
 use self::snapshot::serving;
 pub(crate) use self::snapshot::{QueueSnapshot, Snapshot};
 use crate::mutex::lock;
@@ -51,8 +55,6 @@ pub(crate) struct DlqSummary {
     pub(crate) deaths: Vec<Deaths>,
     pub(crate) max_attempts: Option<u64>,
     pub(crate) dead_after: Option<TimeToDeadLetter>,
-    /// The median time from the first attempt to each later attempt of a message that always fails.
-    runs_after: Vec<Duration>,
 }
 
 impl DlqSummary {
@@ -68,11 +70,6 @@ impl DlqSummary {
         };
         self.causes.iter().filter(|cause| letters(cause) > 0).max_by_key(letters)
     }
-
-    /// Returns how many attempts would outlast the outage, or `None` if that is more than were simulated.
-    pub(crate) fn enough_attempts(&self, outage: &Outage) -> Option<usize> {
-        self.runs_after.iter().position(|after| *after >= outage.duration()).map(|run| run + 2)
-    }
 }
 
 /// Sample dead letters of a cause, and the fields that its messages have in common.
@@ -82,8 +79,8 @@ pub(crate) struct Example {
     pub(crate) common: Vec<Common>,
 }
 
-/// The example cache is cleared above this size, because new causes keep appearing.
-const MAX_EXAMPLES: usize = 1_000;
+/// The caches of causes are cleared above this number, because new causes keep appearing.
+const MAX_CACHED_CAUSES: usize = 1_000;
 
 /// How long a database may take to respond to a trivial statement before it counts as unavailable.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +90,8 @@ const MAX_CHANGES: usize = 1_000;
 /// The most causes that one query returns.
 pub(crate) const MAX_COUNTED_CAUSES: u16 = 10_000;
 
-type CachedExamples = HashMap<(String, String), Cached<Example>>;
+/// The example of a cause, and whether it is still failing.
+type CauseCaches = (Cached<Example>, Cached<bool>);
 
 /// The state that all requests share: the database handle, the caches and the task that advances redrives.
 #[derive(Debug)]
@@ -124,7 +122,8 @@ pub(crate) struct Watch {
     dlq_summaries: Mutex<HashMap<String, Cached<DlqSummary>>>,
     /// By queue and period.
     histories: Mutex<HashMap<(String, &'static str), Cached<History>>>,
-    examples: Mutex<CachedExamples>,
+    /// By queue and cause.
+    causes: Mutex<HashMap<(String, String), CauseCaches>>,
     /// The IDs of the changes for which the caches were invalidated, the oldest first.
     changes: Mutex<VecDeque<u64>>,
     /// How many microseconds the database's clock was ahead of the local one at the last snapshot.
@@ -154,7 +153,7 @@ impl Watch {
             available_shards: Mutex::default(),
             dlq_summaries: Mutex::default(),
             histories: Mutex::default(),
-            examples: Mutex::default(),
+            causes: Mutex::default(),
             changes: Mutex::default(),
             ahead: Arc::default(),
         }
@@ -341,16 +340,7 @@ impl Watch {
 
     /// Returns three dead letters of a cause, and the fields that its messages have in common.
     pub(crate) async fn example(&self, queue: &Queue, cause: &Cause) -> Result<Arc<Example>, QueryError> {
-        let cached = {
-            let mut examples = lock(&self.examples);
-            if examples.len() > MAX_EXAMPLES {
-                examples.clear();
-            }
-            examples
-                .entry((queue.name().to_string(), cause.cause.clone()))
-                .or_insert_with(|| Cached::with_weight(|_| 5))
-                .clone()
-        };
+        let (cached, _) = self.cause_caches(queue, cause);
         let (queue, filter) = (queue.clone(), filter_for(cause));
         cached
             .get(async move {
@@ -358,6 +348,30 @@ impl Watch {
                 Ok(Example { letters, common: queue.dlq_common(&filter).await? })
             })
             .await
+    }
+
+    /// Returns whether an attempt has failed with the error of a cause since its last dead letter. A failure no longer
+    /// counts once it is old and a job has succeeded after it.
+    pub(crate) async fn is_still_failing(
+        &self,
+        queue: &Queue,
+        snapshot: &QueueSnapshot,
+        cause: &Cause,
+    ) -> Result<bool, QueryError> {
+        let recovered_at = snapshot.last_done_at().map(|at| at.min(self.now() - RECOVERY));
+        let since = recovered_at.map_or(cause.last_dead_at, |at| at.max(cause.last_dead_at));
+        let (_, cached) = self.cause_caches(queue, cause);
+        let (queue, cause) = (queue.clone(), cause.clone());
+        Ok(*cached.get(async move { queue.has_failed_with(&cause, since).await }).await?)
+    }
+
+    fn cause_caches(&self, queue: &Queue, cause: &Cause) -> CauseCaches {
+        let mut causes = lock(&self.causes);
+        if causes.len() > MAX_CACHED_CAUSES {
+            causes.clear();
+        }
+        let new = || (Cached::with_weight(|_| 5), Cached::default());
+        causes.entry((queue.name().to_string(), cause.cause.clone())).or_insert_with(new).clone()
     }
 
     /// Invalidates the caches once for a change, which any replica may have made.
@@ -392,13 +406,14 @@ impl Watch {
         self.jobs.invalidate();
         self.shard_differences.invalidate();
         lock(&self.dlq_summaries).values().for_each(Cached::invalidate);
-        lock(&self.examples).values().for_each(Cached::invalidate);
+        for (example, is_still_failing) in lock(&self.causes).values() {
+            example.invalidate();
+            is_still_failing.invalidate();
+        }
     }
 }
 
 async fn summarize_dlq(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Result<DlqSummary> {
-    // Suggesting more attempts than this would not be useful.
-    const MAX_ATTEMPTS: u16 = 50;
     let of_hour = RedriveFilter::new().dead_after(hour);
     let at = vtq.now().await?;
     let mut causes = queue.dlq_causes(&RedriveFilter::new(), MAX_COUNTED_CAUSES).await?;
@@ -417,15 +432,6 @@ async fn summarize_dlq(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Resu
         false => queue.dlq_find(&RedriveFilter::new().ids(&ids), 40, None).await?,
     };
     let options = queue.options().await?;
-    let runs_after = match options.get("backoff").and_then(|backoff| backoff.as_object()) {
-        Some(backoff) => {
-            let failures =
-                vtq.simulate_backoff(backoff, Simulation::new().failures(MAX_ATTEMPTS).runs(200)).await?;
-            // Index 1 is the median.
-            failures.iter().map(|failure| failure.since[1]).collect()
-        }
-        None => Vec::new(),
-    };
     Ok(DlqSummary {
         at,
         total,
@@ -435,7 +441,6 @@ async fn summarize_dlq(vtq: Vtq, queue: Queue, hour: DateTime<Utc>) -> vtq::Resu
         deaths: queue.dlq_minutes(&of_hour).await?,
         max_attempts: options.get("max_attempts").and_then(|most| most.as_u64()),
         dead_after: queue.time_to_dead_letter().await.ok(),
-        runs_after,
     })
 }
 
@@ -470,20 +475,31 @@ async fn take_snapshot(
         }
         let throughput = throughput.iter().find(|throughput| throughput.queue == metrics.queue).cloned();
         let mut outage = hour.outage(throughput.as_ref().and_then(|throughput| throughput.done));
+        let queue = vtq.queue(&metrics.queue)?;
         if let Some(outage) = &mut outage {
             // If this fails, the outage is shown without details.
-            let _ = add_outage_details(&vtq, &metrics.queue, &hour, outage).await;
+            let _ = add_outage_details(&queue, &hour, outage).await;
         }
+        let common_error = errors::most_common(&queue, &health, at).await;
+        let blocked = Blocked::fetch(&queue, &metrics, &workers).await;
         let workers = serving(&workers, &metrics.queue).count();
-        queues.push(QueueSnapshot { metrics, health, hour, throughput, workers, outage });
+        queues.push(QueueSnapshot {
+            metrics,
+            health,
+            hour,
+            throughput,
+            workers,
+            outage,
+            common_error,
+            blocked,
+        });
     }
     Ok(Snapshot { at, queues, workers })
 }
 
 /// Adds the errors of an outage, the number of its remaining dead letters, and its job kind.
-async fn add_outage_details(vtq: &Vtq, queue: &str, hour: &Hour, outage: &mut Outage) -> vtq::Result<()> {
-    let queue = vtq.queue(queue)?;
-    outage.errors = queue.errors(Some(outage.from), outage.to).await?;
+async fn add_outage_details(queue: &Queue, hour: &Hour, outage: &mut Outage) -> vtq::Result<()> {
+    outage.errors = errors::by_class(queue, outage.from, outage.to).await?;
     let mut from = RedriveFilter::new().dead_after(outage.from);
     // Count only the main error class, because fixing the outage does not help messages that failed with other errors.
     if let Some(class) = outage.errors.first().and_then(|error| error.error_class.clone()) {
@@ -491,7 +507,7 @@ async fn add_outage_details(vtq: &Vtq, queue: &str, hour: &Hour, outage: &mut Ou
     }
     outage.left = queue.dlq_count(&outage.to.into_iter().fold(from, RedriveFilter::dead_before)).await?;
     if outage.to.is_none() {
-        outage.kind = hour.failing_kind(outage, &queue.kind_figures(outage.duration()).await?);
+        outage.kind = hour.failing_kind(outage, &queue.kind_figures(outage.period()).await?);
     }
     Ok(())
 }

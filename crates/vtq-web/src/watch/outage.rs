@@ -38,14 +38,15 @@ pub(crate) struct Outage {
     pub(crate) died_last_minute: u64,
     /// How many dead letters with the most frequent error class remain.
     pub(crate) left: u64,
-    /// The errors of the failed deliveries, the most frequent first.
+    /// The errors of the failed deliveries, starting with the most common class.
     pub(crate) errors: Vec<FailedWith>,
     /// The job kind to which the failures of an ongoing outage are limited, if any.
     pub(crate) kind: Option<String>,
 }
 
 impl Outage {
-    pub(crate) fn duration(&self) -> Duration {
+    /// The whole minutes that contain the outage. The outage itself can be much shorter.
+    pub(super) fn period(&self) -> Duration {
         Duration::from_secs(60 * self.minutes.len() as u64)
     }
 }

@@ -1,8 +1,12 @@
 //! The state of the queues at one point in time.
 
 use chrono::{DateTime, Utc};
-use vtq::admin::{Diagnosis, HealthState, Metrics, QueueHealth, Throughput, WorkerInfo, WorkerState};
+use vtq::admin::{
+    Diagnosis, FailedWith, HealthState, Metrics, QueueHealth, Throughput, WorkerInfo, WorkerState,
+};
 
+use super::blocked::Blocked;
+use super::counts::Counts;
 use super::outage::{Hour, Outage};
 
 /// The state of all queues at one point in time.
@@ -24,6 +28,9 @@ pub(crate) struct QueueSnapshot {
     /// The number of workers that process the queue.
     pub(crate) workers: usize,
     pub(crate) outage: Option<Outage>,
+    /// The most common error, if the queue fails as a whole.
+    pub(crate) common_error: Option<FailedWith>,
+    pub(crate) blocked: Blocked,
 }
 
 impl QueueSnapshot {
@@ -31,14 +38,24 @@ impl QueueSnapshot {
         &self.metrics.queue
     }
 
+    /// Returns the counts, in which keyed messages that are not due count as waiting.
+    pub(crate) fn counts(&self) -> Counts {
+        Counts::new(&self.metrics, 0)
+    }
+
     /// How many messages were completed in the last minute, if known.
     pub(crate) fn done_last_minute(&self) -> Option<u64> {
         self.throughput.as_ref()?.done
     }
 
+    /// When a message was last completed, if that is known.
+    pub(crate) fn last_done_at(&self) -> Option<DateTime<Utc>> {
+        self.throughput.as_ref()?.last_done_at
+    }
+
     /// Whether any message was completed since a timestamp.
     pub(crate) fn was_done_since(&self, at: DateTime<Utc>) -> bool {
-        self.throughput.as_ref().and_then(|throughput| throughput.last_done_at).is_some_and(|last| last > at)
+        self.last_done_at() > Some(at)
     }
 
     /// Whether the queue's counts are known and complete.

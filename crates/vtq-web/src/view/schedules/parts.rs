@@ -8,7 +8,7 @@ use vtq::schedule::{ScheduleInfo, ScheduleState};
 
 use crate::privileges::Action;
 use crate::search::criteria::Params;
-use crate::view::{PAUSE_REASON, Visitor};
+use crate::view::{PAUSE_REASON, Visitor, notice};
 use crate::words::{Clock, duration, number};
 
 /// An active schedule is shown as late when its run has been due for this long.
@@ -46,6 +46,7 @@ pub(super) fn next_run(schedule: &ScheduleInfo, clock: &Clock) -> Option<String>
 pub(super) fn state(schedule: &ScheduleInfo, clock: &Clock) -> Html {
     html! {
         @if is_late(schedule, clock) { b.retry { "late" } } @else { (schedule.state) }
+        @if let Some(until) = schedule.paused_until.filter(|_| schedule.state == ScheduleState::Paused) { " until " (clock.when(until)) }
         @if let Some(why) = schedule.error.as_ref().or(schedule.pause_reason.as_ref().filter(|reason| *reason != PAUSE_REASON)) { ": " (why) }
         @if let Some(why) = schedule.skip_reason() { ": " (why) }
         @if schedule.skipped_total > 0 { ". Missed runs skipped: " (number(schedule.skipped_total)) }
@@ -55,13 +56,15 @@ pub(super) fn state(schedule: &ScheduleInfo, clock: &Clock) -> Html {
     }
 }
 
-/// Names the message that the schedule has sent, if the visitor has just run it.
-pub(super) fn sent_notice(schedule: &ScheduleInfo, params: &Params) -> Html {
+/// Renders the result of the visitor's last action, if it was on this schedule and the state does not show it.
+pub(super) fn report(schedule: &ScheduleInfo, params: &Params) -> Html {
     let id = params.get("id").filter(|_| params.get("ran") == Some(&schedule.name));
     html! {
         @if let Some(id) = id.and_then(|id| id.parse::<MessageId>().ok()) {
             @let message = format!("{}/{id}", schedule.queue);
-            div.notice #notice role="status" { p { b { bdi { (schedule.name) } } " sent the message " a.m href=(format!("/q/{message}")) { (message) } "." } }
+            (notice(&html! { p { b { bdi { (schedule.name) } } " sent the message " a.m href=(format!("/q/{message}")) { (message) } "." } }))
+        } @else if params.get("already_paused") == Some(&schedule.name) && schedule.state == ScheduleState::Paused {
+            (notice(&html! { p { b { bdi { (schedule.name) } } " is already paused. Its reason and its end were not changed." } }))
         }
     }
 }

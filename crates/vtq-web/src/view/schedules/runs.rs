@@ -3,7 +3,7 @@
 use maud::{Html, html};
 use vtq::schedule::{Run, RunOutcome, ScheduleInfo};
 
-use super::parts::{buttons, is_confirming, next_run, sent_notice, state};
+use super::parts::{buttons, is_confirming, next_run, report, state};
 use crate::access::Field;
 use crate::search::criteria::Params;
 use crate::view::{Tab, View, Visitor, queue_link};
@@ -23,7 +23,7 @@ pub(crate) fn view(schedule: &ScheduleInfo, runs: &[Run], params: &Params, visit
             br; "State: " (state(schedule, &visitor.clock))
         }
         div.act { (buttons(schedule, params, visitor)) }
-        (sent_notice(schedule, params))
+        (report(schedule, params))
         @if runs.is_empty() {
             p.lead { "This schedule has no recorded runs." }
         } @else {

@@ -101,18 +101,16 @@ pub(super) fn notice(search: &Search, params: &Params, visitor: &Visitor) -> Htm
         .get("act")
         .zip(params.get("in"))
         .filter(|(_, queues)| queues.split('.').all(|queue| visitor.may(Action::Undoable, queue)));
-    html! {
-        div.notice #notice role="status" {
-            p {
-                b { (pluralize(changed, noun(search))) " " (wording(operation, search).1) "." }
-                @if let Some(skipped) = number("skipped").filter(|skipped| *skipped > 0) { " " (count(skipped)) " skipped: " (reasons) "." }
-            }
-            @if let Some((act, queues)) = undo {
-                @let more = Params::default().with("do", "undo").with("act", act).with("in", queues);
-                (post("undo", search, &more, &html! { button.btn.quiet data-key="u" { "Undo" } }))
-            }
+    view::notice(&html! {
+        p {
+            b { (pluralize(changed, noun(search))) " " (wording(operation, search).1) "." }
+            @if let Some(skipped) = number("skipped").filter(|skipped| *skipped > 0) { " " (count(skipped)) " skipped: " (reasons) "." }
         }
-    }
+        @if let Some((act, queues)) = undo {
+            @let more = Params::default().with("do", "undo").with("act", act).with("in", queues);
+            (post("undo", search, &more, &html! { button.btn.quiet data-key="u" { "Undo" } }))
+        }
+    })
 }
 
 /// Asks for confirmation of an operation on all matches. `counts` has the queues with matches, as of `at`.
@@ -158,6 +156,9 @@ pub(crate) fn confirmation(
         }
         dl.facts.first.narrow {
             @if let Some(state) = &search.state { dt { "State" } dd { (state_name(state)) } }
+            @if FIELDS.iter().all(|field| search.values(field).next().is_none()) {
+                dt { "Filter" } dd { b { "None, so every " (noun(search)) @if search.state.is_some() && !search.is_dead() { " in this state" } " matches" } }
+            }
             @for field in FIELDS { @for value in search.values(field) { dt { (field.label) } dd { bdi { (value) } } } }
             @for (queue, matches) in counts { dt { (view::queue_link(queue)) } dd { (pluralize(*matches, noun(search))) } }
         }

@@ -1,0 +1,47 @@
+//! Finds the most common error of a queue that is failing.
+
+use std::cmp::Reverse;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use vtq::Queue;
+use vtq::admin::{FailedWith, QueueHealth};
+
+/// The period in which `vtq.health` counts failures.
+const HEALTH_PERIOD: TimeDelta = TimeDelta::minutes(5);
+
+/// Lists the errors of a period, starting with the most common class. A class can consist of many rare errors.
+pub(super) async fn by_class(
+    queue: &Queue,
+    since: DateTime<Utc>,
+    until: Option<DateTime<Utc>>,
+) -> vtq::Result<Vec<FailedWith>> {
+    let errors = queue.errors(Some(since), until).await?;
+    let of_class = |error: &FailedWith| -> u64 {
+        match error.error_class {
+            Some(_) => errors
+                .iter()
+                .filter(|other| other.error_class == error.error_class)
+                .map(|other| other.deliveries)
+                .sum(),
+            None => error.deliveries,
+        }
+    };
+    let mut sorted = errors.clone();
+    sorted.sort_by_cached_key(|error| Reverse(of_class(error)));
+    Ok(sorted)
+}
+
+/// Returns the most common error of a queue that fails as a whole.
+pub(super) async fn most_common(
+    queue: &Queue,
+    health: &QueueHealth,
+    now: DateTime<Utc>,
+) -> Option<FailedWith> {
+    if health.last_error.is_none() || !health.failing_kinds.is_empty() {
+        return None;
+    }
+    let errors = by_class(queue, health.since?.min(now - HEALTH_PERIOD), None).await.ok()?;
+    // The health can report an error that no attempt has had, such as that of an unavailable handler.
+    let is_about_attempts = errors.iter().any(|error| error.error_class == health.last_error_class);
+    errors.into_iter().next().filter(|_| is_about_attempts)
+}
