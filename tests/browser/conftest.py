@@ -19,6 +19,8 @@ VTQ = os.environ["VTQ"]
 SCREENSHOTS = os.environ.get("VTQ_SCREENSHOTS")
 # The server caches the result of a slow query for up to a minute.
 WAIT_MS = 90_000
+# The options of `browse` for a phone.
+PHONE = {"width": 390, "touch": True}
 
 expect.set_options(timeout=WAIT_MS)
 # A search must complete on a busy machine too.
@@ -131,9 +133,11 @@ def browse(chromium):
     """Opens an address, as a screen of this width and theme shows it; fails on an error of the script."""
     opened, errors = [], []
 
-    def open_page(address, width=1440, theme="light", zone="UTC", script=True, expected_status=None):
+    def open_page(address, width=1440, theme="light", zone="UTC", script=True, expected_status=None, touch=False):
         size = {"width": width, "height": 900}
-        context = chromium.new_context(viewport=size, color_scheme=theme, timezone_id=zone, java_script_enabled=script)
+        context = chromium.new_context(
+            viewport=size, color_scheme=theme, timezone_id=zone, java_script_enabled=script, has_touch=touch
+        )
         context.set_default_timeout(WAIT_MS)
         opened.append(context)
         page = context.new_page()
@@ -158,6 +162,12 @@ def on_screen(page, width, theme="light"):
     page.set_viewport_size({"width": width, "height": 900})
     page.emulate_media(color_scheme=theme)
     return page
+
+
+def press_undo_key(page):
+    """Presses the key once the page accepts another action. A click waits for that by itself."""
+    page.wait_for_selector("html:not([data-busy])")
+    page.keyboard.press("u")
 
 
 def picture(page, name, full_page=True):

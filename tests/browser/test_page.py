@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from playwright.sync_api import expect
 
-from conftest import VTQ, check_accessibility, on_screen, picture, serve, wait_until
+from conftest import VTQ, check_accessibility, on_screen, picture, press_undo_key, serve, wait_until
 from proxy import HOST
 
 WIDTHS = [1440, 900, 390]
@@ -102,11 +102,11 @@ def test_retry_tests_five_dead_letters_first(database, browse):
         page.wait_for_selector("text=All five completed")
         assert site.ask(f"SELECT vtq.dlq_count('hooks', '{EXHAUSTED_BY_503}')") == "2"
         page.click("button:has-text('Retry 2')")
-        page.wait_for_selector("text=7 messages completed")
+        page.wait_for_selector("h2:text-is('Finished: 7 completed')")
 
         page.click("a:has-text('HTTP 422')")
         page.click("button[value=try]:has-text('Retry')")
-        page.wait_for_selector("text=The test failed")
+        page.wait_for_selector("text=The trial failed")
         assert page.locator(".five .no").count() == 1
 
 
@@ -152,7 +152,7 @@ def test_recovery_from_an_outage(shop, browse):
         page.select_option("select", "200")
         page.click("button:has-text('Retry 1,238')")
         page.wait_for_selector("text=You can undo until the countdown ends.")
-        page.keyboard.press("u")
+        press_undo_key(page)
         page.wait_for_selector("text=Retry the remaining 1,238?")
         page.select_option("select", "10")
         expect(page.locator(".paces .cmd:visible")).to_have_text(re.compile("^vtq dlq continue webhooks --rate 10/s "))
@@ -173,7 +173,7 @@ def test_recovery_from_an_outage(shop, browse):
         for theme, width in itertools.product(reversed(THEMES), [390, 1440]):
             picture(on_screen(page, width, theme), f"dead-stopped-{width}-{theme}")
         assert shop.vtq("dlq", "continue", "webhooks", "--rate", "1000/s").returncode == 0
-        page.wait_for_selector("h3:has-text('1,243 messages completed')")
+        page.wait_for_selector("h2:text-is('Finished: 1243 completed')")
         picture(page, "dead-done-1440-light")
     assert shop.ask("SELECT dead FROM vtq.metrics('webhooks', true)") == "41"
 

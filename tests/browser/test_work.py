@@ -4,7 +4,7 @@ import os
 import subprocess
 
 import pytest
-from conftest import VTQ, review, serve_replicas
+from conftest import VTQ, press_undo_key, review, serve_replicas
 from playwright.sync_api import expect
 
 CONTENTS = " UNION ALL ".join(
@@ -70,7 +70,7 @@ def test_one_page_is_selected_and_moved(work, browse):
 
     expect(page.locator("tbody tr")).to_have_count(10)
     assert work.ask("SELECT count(*) FROM vtq.quarantine") == "50"
-    page.keyboard.press("u")
+    press_undo_key(page)
     expect(page.locator("#notice")).to_contain_text("50 messages restored.")
 
 
@@ -105,6 +105,31 @@ def test_command_for_all_matches_does_what_the_button_does(work, browse, path, b
     assert contents(work) == by_button
     work.ask(f"SELECT vtq.undo(q, a.act) FROM unnest('{{orders,mailers}}'::text[]) AS q, vtq.acts(q) AS a WHERE a.act > {began}")
     assert contents(work) == before
+
+
+@pytest.mark.parametrize("path", ["/q/mailers/messages", "/search?state=delayed"])
+def test_all_matches_uses_a_filter_that_is_typed_without_a_search(work, browse, path):
+    page = visit(work, browse, path)
+    page.click("text=More filters")
+    page.fill("[name=message]", '{"customer": 2}')
+    page.check("[name=scope][value=all]")
+
+    page.click("button:text-is('Cancel')")
+
+    expect(page.locator("#confirm button")).to_be_visible()
+    assert page.inner_text("h1") == "Cancel 9 messages?"
+    assert '{"customer": 2}' in page.inner_text(".facts")
+
+
+def test_confirmation_says_if_no_filter_applies(work, browse):
+    page = visit(work, browse, "/q/mailers/messages", script=False)
+    page.click("text=More filters")
+    page.fill("[name=message]", '{"customer": 2}')
+    page.check("[name=scope][value=all]")
+
+    page.click("button:text-is('Cancel')")
+
+    assert "None, so every message matches" in page.inner_text("main:has(#confirm) .facts")
 
 
 def test_back_button_leaves_the_confirmation(work, browse):
@@ -170,6 +195,11 @@ def test_batch_shows_its_progress_and_leads_to_its_dead_letters(work, browse):
     page.click("text=View 3 dead letters")
 
     expect(page.locator("tbody tr")).to_have_count(3)
+    page.go_back()
+    page.click("#cancel summary")
+    review(page, "batch-cancel")
+    page.click("#cancel button")
+    expect(page.locator("#notice")).to_have_text("13 messages removed.")
 
 
 def test_running_job_shows_its_progress_and_then_its_result(work, browse):

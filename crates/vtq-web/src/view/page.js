@@ -75,6 +75,8 @@ async function look(url = location.href, options = { signal: AbortSignal.timeout
     morph($('#main'), main)
     // An element loses the focus when it is moved.
     if (focused.isConnected && focused != document.activeElement) focused.focus({ preventScroll: true })
+    // The panel of a retry moves when its cause leaves the list.
+    if (!focused.isConnected && focused.matches('[data-turn]')) $('[data-turn]')?.focus()
     $('#clock').textContent = $('#clock', page).textContent
     document.title = page.title
     wait = Math.min(30000, Math.max(2000, 10 * (performance.now() - began)))
@@ -98,19 +100,44 @@ document.addEventListener('visibilitychange', () => document.hidden || again())
 addEventListener('popstate', () => look())
 isNewZone ? look() : again()
 
-document.addEventListener('submit', async e => {
-  const form = e.target
-  if (form.method != 'post') return
-  e.preventDefault()
-  const body = new URLSearchParams(new FormData(form, e.submitter))
-  const buttons = $$('button:enabled', form)
-  buttons.forEach(b => b.disabled = true)
+// The second half of a double click or tap would hit whichever button has taken the place of the first. So the page
+// ignores submissions during an action, and for a moment after an action or a link has changed it.
+const DOUBLE_CLICK_MS = 500
+async function ignoreSubmissions(action) {
+  root.dataset.busy = ''
+  await action
+  setTimeout(() => delete root.dataset.busy, DOUBLE_CLICK_MS)
+}
+if (document.referrer) ignoreSubmissions()
+
+// Returns the address and the body of a form. "All matches" means the filters as they are typed, even before a search.
+function submission(form, submitter) {
+  const body = new URLSearchParams(new FormData(form, submitter)), filters = $('#filters')
+  if (!form.matches('#rows') || body.get('scope') != 'all') return [form.action, body]
+  for (const { name } of $$('[type=hidden]', form)) body.delete(name)
+  for (const [name, value] of new FormData(filters)) body.append(name, value)
+  return [body.has('queue') ? `${filters.action}/bulk` : form.action, body]
+}
+
+// Brings the result of an action into view. It gets the focus, not the next button, so that a stray Enter sends nothing.
+function showResult(isStep, isNewPage) {
+  if (isNewPage) scrollTo(0, 0)
+  const result = isStep ? $('[data-turn]') : $('#notice')
+  result?.focus()
+  if (result && isStep) say(result.textContent)
+}
+
+async function send(form, submitter) {
+  const [url, body] = submission(form, submitter), path = location.pathname
   showFailure(null)
-  await look(form.action, { method: 'POST', body })
-  if ($('#failure')) return buttons.forEach(b => b.disabled = false)
-  // The heading gets the focus, not the next button: a stray Enter sends nothing.
-  const turn = form.matches('[data-step]') && $('[data-turn]')
-  if (turn) { turn.focus(); say(turn.textContent) }
+  await look(url, { method: 'POST', body })
+  if (!$('#failure')) showResult(form.matches('[data-step]'), location.pathname != path)
+}
+
+document.addEventListener('submit', e => {
+  if (e.target.method != 'post') return
+  e.preventDefault()
+  if (!('busy' in root.dataset)) ignoreSubmissions(send(e.target, e.submitter))
 })
 
 document.addEventListener('click', e => {
