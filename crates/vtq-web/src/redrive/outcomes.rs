@@ -1,4 +1,4 @@
-//! What has become of single messages of a paced redrive.
+//! The outcomes of single messages of a paced redrive.
 
 use std::time::Duration;
 

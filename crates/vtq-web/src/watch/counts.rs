@@ -1,4 +1,4 @@
-//! A queue's counts as the pages show them. Those of a large queue are estimates.
+//! A queue's counts as the pages show them. For a large queue, they are estimates.
 //!
 //! Each query draws its own sample, so a page would show several estimates of the same number. The counts of the snapshot
 //! are the only ones, and the other queries contribute their proportions.

@@ -41,7 +41,7 @@ pub(super) async fn most_common(
         return None;
     }
     let errors = by_class(queue, health.since?.min(now - HEALTH_PERIOD), None).await.ok()?;
-    // The health can report an error that no attempt has had, such as that of an unavailable handler.
+    // The health can report an error that no attempt has had, as when a handler is unavailable.
     let is_about_attempts = errors.iter().any(|error| error.error_class == health.last_error_class);
     errors.into_iter().next().filter(|_| is_about_attempts)
 }

@@ -1,4 +1,4 @@
-//! What has become of a paced redrive. The CLI and the web UI both show this, in the same words.
+//! The phase of a paced redrive. The CLI and the web UI both show it, in the same words.
 
 use std::fmt;
 
@@ -40,7 +40,7 @@ pub enum RedrivePhase {
     Finished(RedriveOutcomes),
 }
 
-/// What has become of the dead letters that a paced redrive has reached.
+/// The outcomes of the dead letters that a paced redrive has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RedriveOutcomes {
     sent: u64,

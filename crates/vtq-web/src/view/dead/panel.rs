@@ -1,4 +1,4 @@
-//! The panel of the expanded cause, and that of a redrive whose cause is not in the list.
+//! The panels: one for the expanded cause, and one for a redrive whose cause is not in the list.
 
 use maud::{Html, html};
 use vtq::admin::Cause;
