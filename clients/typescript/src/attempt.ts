@@ -15,7 +15,7 @@ import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelCaus
 import type { Requests } from './requests.js';
 import { StepLog } from './step-log.js';
 import type { StepMethods } from './step-methods.js';
-import { Steps } from './steps.js';
+import { currentStepCall, Steps } from './steps.js';
 
 type SummaryHeader = Omit<BatchSummary, 'batchId' | 'isCancelled'> & { batch_id: number; is_cancelled: boolean };
 
@@ -82,7 +82,7 @@ export class Attempt implements Context {
   }
 
   get signal(): AbortSignal {
-    return this.#ownCancellation().watch();
+    return this.#ownCancellation().watch(currentStepCall());
   }
 
   get step(): StepMethods['step'] {

@@ -6,16 +6,19 @@ export class Cancellation {
   /** Whether a stopping worker has cancelled the attempt. */
   isStop = false;
   readonly #signal: AbortSignal;
-  /** Listeners would prove nothing, because a handler can poll the signal, and `AbortSignal.any` adds none. */
-  #isWatched = false;
+  /**
+   * The calls of steps that have read the signal, and `undefined` for code outside of them. Listeners would prove nothing,
+   * because a handler can poll the signal, and `AbortSignal.any` adds none.
+   */
+  readonly #watchers = new Set<object | undefined>();
 
   constructor(signal: AbortSignal) {
     this.#signal = signal;
   }
 
   /** Returns the signal for the handler. vtq's own code uses the other members, which do not count as seeing. */
-  watch(): AbortSignal {
-    this.#isWatched = true;
+  watch(stepCall: object | undefined): AbortSignal {
+    this.#watchers.add(stepCall);
     return this.#signal;
   }
 
@@ -24,7 +27,7 @@ export class Cancellation {
   }
 
   get isSeen(): boolean {
-    return this.#isWatched && this.isCancelled;
+    return this.#watchers.size > 0 && this.isCancelled;
   }
 
   /** Returns whether an error is the signal's reason, or has it as its cause. */
@@ -34,7 +37,7 @@ export class Cancellation {
 
   /** Call it with each error that a step throws into the handler. */
   noteThrown(error: unknown): void {
-    this.#isWatched ||= this.hasCaused(error);
+    if (this.hasCaused(error)) this.#watchers.add(undefined);
   }
 
   throwIfCancelled(): void {
@@ -43,6 +46,11 @@ export class Cancellation {
 
   throwIfSeen(): void {
     if (this.isSeen) this.throwIfCancelled();
+  }
+
+  /** A step's function can use a signal that the handler has read, but what another step has read does not concern it. */
+  throwIfSeenBy(stepCall: object): void {
+    if (this.#watchers.has(stepCall) || this.#watchers.has(undefined)) this.throwIfCancelled();
   }
 
   async untilCancelled(): Promise<void> {

@@ -17,7 +17,7 @@ import { KIND_HEADER } from './protocol.js';
 import { StepLog } from './step-log.js';
 import { MemoryStore, needsDatabase } from './step-memory.js';
 import type { StepMethods } from './step-methods.js';
-import { Steps } from './steps.js';
+import { currentStepCall, Steps } from './steps.js';
 import type { Summary, WorkerOptions } from './worker.js';
 
 export { runJobs, type RunJobsOptions } from './inline.js';
@@ -81,7 +81,7 @@ export async function run<Payload>(
     },
   };
   const cancellation = new Cancellation(signal);
-  Object.defineProperty(ctx, 'signal', { get: () => cancellation.watch() });
+  Object.defineProperty(ctx, 'signal', { get: () => cancellation.watch(currentStepCall()) });
   Object.defineProperty(ctx, 'isSuspended', { get: () => overrides.isSuspended ?? steps.suspension !== undefined });
   Object.defineProperty(ctx, 'stepTry', { get: () => overrides.stepTry ?? steps.currentTry });
   steps.cancellation = cancellation;

@@ -116,6 +116,23 @@ test('a step that has stopped early runs again in the next delivery', async () =
   }
 });
 
+test('a step that finishes late is saved, unless it can have used the signal', async () => {
+  for (const [isReadInStep, expected] of [[true, 1], [false, 2]]) {
+    const [timeout, steps] = [new AbortController(), fakeSteps()];
+    let charges = 0;
+    const job = new App().job('order', async (_, ctx) => {
+      const lookUp = () => ctx.signal.throwIfAborted();
+      await (isReadInStep ? ctx.step('look up', lookUp) : lookUp());
+      await ctx.step('charge', () => (timeout.abort(new RangeError('too late')), ++charges));
+    });
+
+    await assert.rejects(run(job, 0, { ...steps.delivery(), signal: timeout.signal }), RangeError);
+    await run(job, 0, steps.delivery());
+
+    assert.equal(charges, expected);
+  }
+});
+
 test('the steps that a stop prevents run no catch block, and middleware sees a suspension', async () => {
   const handler = async (ctx, { events, stopWorker }) => {
     await ctx.step('charge', stopWorker);
