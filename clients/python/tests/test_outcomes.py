@@ -153,13 +153,18 @@ def submit_mail():
         (send_mail, TypeError),
         (send_mails, TypeError),
         (stream_mails, TypeError),
-        (LazyQuery, TypeError),
         (submit_mail, ConnectionError),
     ],
 )
 def test_a_function_that_returns_its_work_does_not_succeed_without_it(returned, error):
     with pytest.raises(error):
         testing.run(vtq.App().job(kind="mail")(lambda: returned()))
+
+
+def test_a_function_may_return_an_awaitable_that_is_not_of_asyncio():
+    handle = LazyQuery()
+
+    assert testing.run(vtq.App().job(kind="submit")(lambda: handle)) is handle
 
 
 @pytest.mark.parametrize(

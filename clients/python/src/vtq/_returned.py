@@ -12,7 +12,8 @@ def of_function(kind: str, value: object) -> object:
         return None
     if isinstance(value, Future):
         return of_function(kind, value.result())
-    if isinstance(value, Awaitable):
+    # Any other awaitable may be a handle of work that is meant to run elsewhere, as with Ray and Dask.
+    if isinstance(value, Coroutine | asyncio.Future):
         what = "a coroutine" if _close_if_coroutine(value) else "an awaitable"
         raise TypeError(f"job {kind!r} returned {what}: define it and its decorators with async def")
     return _unless_generator(kind, value)
