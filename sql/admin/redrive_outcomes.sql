@@ -135,7 +135,7 @@ $$;
 
 -- vtq._retry_outcomes: vtq.outcomes for retried dead letters.
 -- A job that is suspended in its first attempt counts as done: it has got past its failure, and may wait for days. A failed
--- try of a step counts as a failed attempt.
+-- try of a step counts as a failed attempt, and so does a deferral with an error, as after HTTP status 429.
 CREATE OR REPLACE FUNCTION vtq._retry_outcomes(queue text, msg_ids bigint[])
 RETURNS TABLE (msg_id bigint, outcome text, took interval, error_class text, error_message text)
 LANGUAGE plpgsql
@@ -146,17 +146,49 @@ BEGIN
     RETURN QUERY
     SELECT o.msg_id,
         CASE
-            WHEN t.error IS NOT NULL THEN 'failed'
+            WHEN t.error IS NOT NULL OR d.msg_id IS NOT NULL THEN 'failed'
             WHEN o.outcome = 'waiting' AND w.wait_reason = 'suspended' THEN 'done'
             ELSE o.outcome
         END,
-        o.took, coalesce(t.error ->> 'class', o.error_class), coalesce(t.error ->> 'message', o.error_message)
+        o.took,
+        coalesce(t.error ->> 'class', d.error_class, o.error_class),
+        coalesce(t.error ->> 'message', d.error_message, o.error_message)
     FROM vtq.outcomes(queue, msg_ids) WITH ORDINALITY AS o
     LEFT JOIN vtq.wait_reasons(queue, msg_ids) AS w ON w.msg_id = o.msg_id
+    LEFT JOIN vtq._deferred_with_error(queue, msg_ids) AS d ON d.msg_id = o.msg_id AND o.outcome = 'waiting'
     CROSS JOIN LATERAL (
         SELECT CASE WHEN w.step_kind = 'failure' THEN (SELECT f.error FROM vtq._last_failed_try(queue, o.msg_id) AS f) END
     ) AS t (error)
     ORDER BY o.ordinality;
+END;
+$$;
+
+-- vtq._deferred_with_error: the messages that wait because their latest delivery was deferred with an error.
+--   returns  no row for a role that may not read the attempts
+--   index    primary keys
+CREATE OR REPLACE FUNCTION vtq._deferred_with_error(queue text, msg_ids bigint[])
+RETURNS TABLE (msg_id bigint, error_class text, error_message text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+BEGIN
+    IF has_table_privilege(to_regclass(format('vtq.%I', queue || '_attempts')), 'SELECT') IS NOT TRUE THEN
+        RETURN;
+    END IF;
+    RETURN QUERY EXECUTE format($sql$
+        SELECT m.msg_id, a.error_class, a.error_message
+        FROM vtq.%I AS m
+        CROSS JOIN LATERAL (
+            SELECT h.error_class, h.error_message FROM vtq.%I AS h
+            WHERE (h.msg_id, h.read_ct) = (m.msg_id, m.read_ct) AND h.outcome = 'deferred' AND h.vt = m.vt
+                AND h.error_class IS NOT NULL
+            LIMIT 1
+        ) AS a
+        WHERE m.msg_id = ANY ($1)
+    $sql$, queue, queue || '_attempts') USING msg_ids;
 END;
 $$;
 

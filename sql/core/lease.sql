@@ -41,7 +41,7 @@ $$;
 --   msg_ids, read_cts   the leases; these and the following arrays are paired by position, and begin at 1
 --   actions             fail, defer, suspend or dead_letter, as the public function of that name · back_off: fail, and
 --                       wait for the longer of the wait and the backoff, which is at most a tenth of the time until a
---                       deadline · throttle: like back_off, or like fail if the wait is null, but with the default backoff
+--                       deadline · throttle: like back_off, but with a wait of at least a second, and the default backoff
 --                       for the read_ct. It uses no attempt, and is recorded as a deferral with an error ·
 --                       exhaust: keep a message that cannot be dead-lettered; see vtq._fail_without_dlq
 --   errors, waits, reasons   the arguments of that function; the waits are already checked

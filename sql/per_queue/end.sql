@@ -103,10 +103,11 @@ BEGIN
                 IF lease.action = 'throttle' THEN
                     -- The attempt number does not grow, and the queue's backoff may be too short for unlimited retries.
                     due := at + vtq.backoff(NULL, read_cts[i]);
+                    waits[i] := greatest(waits[i], interval '1 s');
                 ELSE
                     due := at + shortest + spread * random();
                 END IF;
-                IF waits[i] IS NOT NULL THEN
+                IF lease.action <> 'fail' THEN
                     -- The wait alone may meet the deadline, so the backoff must leave most of the time for the attempts.
                     due := greatest(at + waits[i], least(due, at + (nullif(deadline, 'infinity') - at) / 10));
                 ELSIF due >= deadline AND backoff ->> 'on_deadline' = 'clamp' THEN

@@ -182,16 +182,31 @@ async fn throttle_respects_both_deadlines() {
         "SELECT vtq.send('q', '700', expires_at => now() + '600 s');
         SELECT vtq.send('q', '700', retry_until => now() + '600 s');
         SELECT vtq.send('q', '1', retry_until => now() + '200 s');
-        UPDATE vtq.q SET read_ct = 200, refunded_ct = 200 WHERE msg_id = 3;
-        SELECT vtq.read('q', qty => 3)",
+        SELECT vtq.send('q', 'null', expires_at => now() + '200 s');
+        UPDATE vtq.q SET read_ct = 200, refunded_ct = 200 WHERE msg_id >= 3;
+        SELECT vtq.read('q', qty => 4)",
     )
     .await;
 
-    assert_eq!(throttle_all(&s).await, ["dead", "dead", "retry"]);
+    assert_eq!(throttle_all(&s).await, ["dead", "dead", "retry", "retry"]);
 
     let letters = "SELECT concat_ws(', ', headers #>> '{vtq_dead_letter,reason}', headers #>> '{vtq_dead_letter,error_class}')
         FROM vtq.q_dlq";
     assert_eq!(s.values::<String>(letters).await, ["expired, HTTP 429"; 2]);
+}
+
+#[tokio::test]
+async fn retried_dead_letter_that_is_throttled_has_failed_again() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', '600'); SELECT vtq.read('q'); SELECT vtq.dead_letter('q', 1, 1)").await;
+    let outcome = "SELECT concat_ws(', ', outcome, error_class) FROM vtq._retry_outcomes('q', '{1}')";
+    s.run("SELECT vtq.redrive('q', 1)").await;
+    assert_eq!(s.value::<String>(outcome).await, "waiting");
+
+    s.read(1).await;
+    throttle_all(&s).await;
+
+    assert_eq!(s.value::<String>(outcome).await, "failed, HTTP 429");
 }
 
 #[tokio::test]
