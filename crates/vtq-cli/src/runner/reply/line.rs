@@ -34,6 +34,7 @@ enum Key {
 struct Keys {
     has_outcome: bool,
     has_optional_key: bool,
+    is_closed: bool,
     extra: Option<String>,
 }
 
@@ -61,17 +62,21 @@ impl Keys {
     /// Adds the keys of a line, up to its first error.
     fn read(&mut self, line: &[u8]) -> serde_json::Result<()> {
         let mut json = serde_json::Deserializer::from_slice(line);
-        json.deserialize_map(self)?;
+        json.deserialize_map(&mut *self)?;
+        self.is_closed = true;
         json.end()
     }
 }
 
 pub(in crate::runner) fn kind(line: &[u8]) -> Kind {
     let mut keys = Keys::default();
-    if keys.read(line).is_err() || !keys.has_outcome {
-        return Kind::Other;
+    match keys.read(line) {
+        _ if !keys.has_outcome => Kind::Other,
+        Ok(()) => keys.extra.map_or(Kind::Reply, Kind::ExtraKey),
+        // A value such as NaN makes the reply invalid. As a log line, it would leave its job waiting until the timeout.
+        Err(error) if error.is_syntax() && !keys.is_closed && keys.extra.is_none() => Kind::Reply,
+        Err(_) => Kind::Other,
     }
-    keys.extra.map_or(Kind::Reply, Kind::ExtraKey)
 }
 
 /// Returns whether the beginning of a line that is too long to keep has only the keys of a reply.
@@ -153,6 +158,19 @@ mod tests {
             ] {
                 assert_eq!(other, Kind::Other, "{case}");
             }
+        }
+    }
+
+    #[test]
+    fn reply_with_a_value_that_is_not_json_is_still_a_reply() {
+        for (line, expected) in [
+            (r#"{"msg_id": 7, "outcome": "done", "result": NaN}"#, Kind::Reply),
+            (r#"{"outcome": "retry", "error": "no file "a.txt""}"#, Kind::Reply),
+            (r#"{"outcome": "done", "took": NaN}"#, Kind::Other),
+            (r#"{"level": "info", "outcome": "done", "result": NaN}"#, Kind::Other),
+            ("{'outcome': 'done'}", Kind::Other),
+        ] {
+            assert_eq!(kind(line.as_bytes()), expected, "{line}");
         }
     }
 
