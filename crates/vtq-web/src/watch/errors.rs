@@ -6,6 +6,8 @@ use chrono::{DateTime, TimeDelta, Utc};
 use vtq::Queue;
 use vtq::admin::{FailedWith, QueueHealth};
 
+use super::outage::Outage;
+
 /// The period in which `vtq.health` counts failures.
 const HEALTH_PERIOD: TimeDelta = TimeDelta::minutes(5);
 
@@ -35,12 +37,18 @@ pub(super) async fn by_class(
 pub(super) async fn most_common(
     queue: &Queue,
     health: &QueueHealth,
+    outage: Option<&Outage>,
     now: DateTime<Utc>,
 ) -> Option<FailedWith> {
     if health.last_error.is_none() || !health.failing_kinds.is_empty() {
         return None;
     }
-    let errors = by_class(queue, health.since?.min(now - HEALTH_PERIOD), None).await.ok()?;
+    let since = health.since?.min(now - HEALTH_PERIOD);
+    let errors = match outage.filter(|outage| outage.to.is_none()) {
+        // Many queues can fail at once, and each query delays the page by a round trip.
+        Some(outage) => outage.errors.clone(),
+        None => by_class(queue, since, None).await.ok()?,
+    };
     // The health can report an error that no attempt has had, as when a handler is unavailable.
     let is_about_attempts = errors.iter().any(|error| error.error_class == health.last_error_class);
     errors.into_iter().next().filter(|_| is_about_attempts)

@@ -480,7 +480,7 @@ async fn take_snapshot(
             // If this fails, the outage is shown without details.
             let _ = add_outage_details(&queue, &hour, outage).await;
         }
-        let common_error = errors::most_common(&queue, &health, at).await;
+        let common_error = errors::most_common(&queue, &health, outage.as_ref(), at).await;
         let blocked = Blocked::fetch(&queue, &metrics, &workers).await;
         let workers = serving(&workers, &metrics.queue).count();
         queues.push(QueueSnapshot {
