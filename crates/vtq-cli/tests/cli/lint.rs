@@ -14,9 +14,12 @@ async fn lint_accepts_the_defaults_and_shows_the_time_to_dead_letter() {
 
     let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(lines.len(), 3, "{text}");
-    assert_eq!(lines[1], ["mails", "0", "1", "min", "15", "s", "1", "h", "16", "min"], "{text}");
+    assert_eq!(lines[1], ["mails", "0", "19", "min", "7", "s", "2", "h", "51", "min"], "{text}");
     assert_eq!(json[0]["queue"], "orders");
-    assert_eq!((&json[0]["waits_expected_ms"], &json[0]["worst_ms"]), (&json!(75_000), &json!(4_586_250)));
+    assert_eq!(
+        (&json[0]["waits_expected_ms"], &json[0]["worst_ms"]),
+        (&json!(1_147_500), &json!(10_262_250))
+    );
     assert_eq!(json[0]["findings"], json!([]));
 }
 
@@ -33,7 +36,7 @@ async fn lint_exits_with_1_for_a_warning_and_2_for_an_error() {
     );
 
     // As a queue of an older vtq may be.
-    cli.sql(r#"UPDATE vtq._queue SET options = '{"backoff": {"kind": "list", "delays": [1, 2, 3, 4, 5]}}'"#)
+    cli.sql(r#"UPDATE vtq._queue SET options = '{"max_attempts": 2, "backoff": {"kind": "list", "delays": [1, 2]}}'"#)
         .await;
     let wrong = cli.run(&["lint", "--json"]);
 
@@ -112,7 +115,7 @@ async fn backoff_shows_no_delay_after_the_final_attempt() {
         json["failures"].as_array().unwrap().len()
     };
 
-    assert_eq!((failures(&["orders"]), failures(&["orders", "--failures", "7"])), (4, 7));
+    assert_eq!((failures(&["orders"]), failures(&["orders", "--failures", "7"])), (9, 7));
     assert_eq!((failures(&["once"]), failures(&["--policy", "{}"])), (0, 6));
     assert!(cli.run(&["backoff", "once"]).nothing().starts_with("max_attempts of the queue is 1"));
 }

@@ -22,7 +22,7 @@ async fn lists_accept_spaces() {
     assert_eq!([&granted["queues"], &revoked["queues"]], [&json!(["a", "b"]); 2]);
     assert_eq!(messages.as_array().unwrap().len(), 2);
     assert_eq!(set["priorities"], json!([-1, 0, 10]));
-    assert_eq!((&unset["priorities"], &unset["max_attempts"]), (&json!([0]), &json!(5)));
+    assert_eq!((&unset["priorities"], &unset["max_attempts"]), (&json!([0]), &json!(10)));
 }
 
 #[tokio::test]
