@@ -329,6 +329,7 @@ impl Statement {
             Outcome::Ack => format!("vtq.ack({leases})"),
             Outcome::AckOne => format!("vtq.ack_one('{q}', {id}, {read_ct})"),
             Outcome::Fail(_) | Outcome::Defer(_) if self.targets.len() > 1 => self.fail_many_sql(outcome),
+            Outcome::Throttle(_) => self.fail_many_sql(outcome),
             Outcome::Fail(delay) => format!("vtq.fail('{q}', {id}, {read_ct}, 'error', {})", hours(delay)),
             Outcome::Defer(delay) => format!("vtq.defer('{q}', {id}, {read_ct}, {})", hours(delay)),
             Outcome::Release => format!("vtq.release({leases})"),
@@ -366,7 +367,7 @@ impl Statement {
                     format!(r#""back_off", "error": "error", "wait": {}"#, delay * 3600)
                 }
                 Outcome::Fail(delay) => format!(r#""fail", "error": "error", "wait": {}"#, delay * 3600),
-                Outcome::Defer(delay) if delay > 0 && id % 2 == 0 => {
+                Outcome::Throttle(delay) => {
                     format!(r#""throttle", "error": "error", "wait": {}"#, delay * 3600)
                 }
                 Outcome::Defer(delay) => format!(r#""defer", "wait": {}"#, delay * 3600),

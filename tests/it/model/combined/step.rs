@@ -263,6 +263,8 @@ pub(super) enum Outcome {
     AckOne,
     Fail(i64),
     Defer(i64),
+    /// A failure that uses no attempt, as after HTTP status 429. Its delay exceeds the default backoff.
+    Throttle(i64),
     Release,
     /// A handler process has crashed while it ran several messages, or only this one.
     ReleaseSuspects,
@@ -283,6 +285,7 @@ impl Outcome {
     pub(super) fn at(self, index: usize) -> Self {
         match (self, index) {
             (Self::Fail(delay), 2) => Self::Defer(delay),
+            (Self::Defer(delay), 2) if delay > 0 => Self::Throttle(delay),
             (Self::Defer(_), 1) => Self::DeadLetter,
             _ => self,
         }

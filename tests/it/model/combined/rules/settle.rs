@@ -124,10 +124,14 @@ impl Check<'_> {
                     "the suspect {id} was charged"
                 );
             }
-            Outcome::Fail(delay) | Outcome::FailCulprit(delay) | Outcome::Defer(delay) => {
+            Outcome::Fail(delay)
+            | Outcome::FailCulprit(delay)
+            | Outcome::Defer(delay)
+            | Outcome::Throttle(delay) => {
                 let (due, is_failure) = (self.now.plus(delay), !matches!(outcome, Outcome::Defer(_)));
                 let retry_until = message.retry_until.filter(|_| is_failure || attempts > 1);
-                let is_dead = is_failure && attempts >= self.before.options(id.0).max_attempts
+                let uses_attempt = is_failure && !matches!(outcome, Outcome::Throttle(_));
+                let is_dead = uses_attempt && attempts >= self.before.options(id.0).max_attempts
                     || message.expires_at.into_iter().chain(retry_until).any(|deadline| deadline <= due.to);
                 let expected = if is_dead {
                     self.dead_letter(id);
