@@ -9,9 +9,9 @@ use vtq::{Backoff, Message, QueueOptions};
 
 use super::{Events, Fixture, Running, until};
 
-/// The default options, but for shorter waits: five attempts last three seconds, not 75.
+/// Five attempts, which last three seconds.
 fn quick() -> QueueOptions {
-    QueueOptions::new().backoff(&Backoff::exponential(Duration::from_millis(200)))
+    QueueOptions::new().max_attempts(5).backoff(&Backoff::exponential(Duration::from_millis(200)))
 }
 
 /// Succeeds with messages that are `true`, and fails with others.

@@ -172,7 +172,7 @@ async fn shutdown_waits_for_a_claim_in_progress() {
 }
 
 #[tokio::test]
-async fn cancellation_check_releases_the_job_and_ok_completes_it() {
+async fn seen_cancellation_releases_the_job_however_the_handler_returns() {
     let fixture = Fixture::new(QueueOptions::new()).await;
     fixture.send_all(["ok", "check", "select", "step"]).await;
     let waiting = Arc::new(Semaphore::new(0));
@@ -209,6 +209,6 @@ async fn cancellation_check_releases_the_job_and_ok_completes_it() {
     let unused = fixture.number("SELECT count(*) FROM vtq.q WHERE read_ct = refunded_ct").await;
     let second = fixture.start(handler(waiting), |builder| builder.once()).ended().await;
 
-    assert_eq!((stopped.done, stopped.given_back, unused), (1, 3, 3));
-    assert_eq!((second.done, second.dead), (3, 0));
+    assert_eq!((stopped.done, stopped.given_back, unused), (0, 4, 4));
+    assert_eq!((second.done, second.dead), (4, 0));
 }

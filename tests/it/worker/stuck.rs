@@ -100,7 +100,8 @@ async fn stuck_handler_keeps_its_key_beyond_the_visibility_timeout() {
     assert_eq!(fixture.number("SELECT read_ct::bigint FROM vtq.q WHERE msg_id = 2").await, 0);
     drop(blocker);
     until("the key to be passed on", async || fixture.live().await == 0).await;
-    assert_eq!((worker.stop().await.done, fixture.dead().await), (2, 1));
+    // The stuck handler has succeeded before the worker recorded its timeout.
+    assert_eq!((worker.stop().await.done, fixture.dead().await), (3, 0));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

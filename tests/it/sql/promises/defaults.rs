@@ -39,7 +39,7 @@ async fn resetting_a_value_falls_back_one_layer() {
     s.run(r#"SELECT vtq.set_queue('q', '{"max_attempts": null, "timeout": "default"}')"#).await;
     assert_eq!((s.value::<i16>(ATTEMPTS).await, s.value::<i32>(timeout).await), (9, 120));
     s.run(r#"SELECT vtq.set_defaults('{"max_attempts": null, "timeout": "default"}')"#).await;
-    assert_eq!((s.value::<i16>(ATTEMPTS).await, s.value::<i32>(timeout).await), (5, 900));
+    assert_eq!((s.value::<i16>(ATTEMPTS).await, s.value::<i32>(timeout).await), (10, 900));
     let own = "SELECT count(*) FROM vtq.defaults() WHERE source <> 'built-in'";
     assert_eq!(s.value::<i64>(own).await, 0);
 }

@@ -73,7 +73,7 @@ async fn oldest_ready_age_considers_only_readable_messages() {
     s.run(
         "UPDATE vtq.q SET ready_at = now() - interval '9 h', vt = now() + interval '1 h', read_ct = 1 WHERE msg_id = 1;
         UPDATE vtq.q SET ready_at = now() + interval '1 h', vt = now() + interval '1 h' WHERE msg_id = 2;
-        UPDATE vtq.q SET ready_at = now() - interval '8 h', vt = now() - interval '8 h', read_ct = 5 WHERE msg_id = 3;
+        UPDATE vtq.q SET ready_at = now() - interval '8 h', vt = now() - interval '8 h', read_ct = 10 WHERE msg_id = 3;
         UPDATE vtq.q SET ready_at = now() - interval '7 h', vt = now() - interval '7 h' WHERE msg_id = 4;
         UPDATE vtq.q SET expires_at = now() WHERE msg_id = 4;
         UPDATE vtq.q SET ready_at = now() - interval '2 h', vt = now() - interval '2 h' WHERE msg_id = 5;
