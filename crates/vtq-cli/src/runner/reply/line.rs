@@ -74,9 +74,14 @@ pub(in crate::runner) fn kind(line: &[u8]) -> Kind {
         _ if !keys.has_outcome => Kind::Other,
         Ok(()) => keys.extra.map_or(Kind::Reply, Kind::ExtraKey),
         // A value such as NaN makes the reply invalid. As a log line, it would leave its job waiting until the timeout.
-        Err(error) if error.is_syntax() && !keys.is_closed && keys.extra.is_none() => Kind::Reply,
+        Err(error) if is_before_end(&error, line) && !keys.is_closed && keys.extra.is_none() => Kind::Reply,
         Err(_) => Kind::Other,
     }
+}
+
+/// A line that is cut off inside a number also has a syntax error, but at its end.
+fn is_before_end(error: &serde_json::Error, line: &[u8]) -> bool {
+    error.is_syntax() && error.column() < line.len()
 }
 
 /// Returns whether the beginning of a line that is too long to keep has only the keys of a reply.
