@@ -27,7 +27,7 @@ def end(path, ending):
 def function(ctx: vtq.Context, path: Path, ending: str, watches: bool):
     # A check that answers no has no effect.
     ctx.raise_if_cancelled()
-    path.with_suffix(".started").touch()
+    path.with_suffix(".started").write_text(str(os.getpid()))
     while not path.with_suffix(".end").exists():
         if watches and ctx.cancelled:
             path.with_suffix(".cancelled").touch()
@@ -37,7 +37,7 @@ def function(ctx: vtq.Context, path: Path, ending: str, watches: bool):
 
 @coroutines.job(queue="outcomes", kind="job")
 async def coroutine(path: Path, ending: str, watches: bool):
-    path.with_suffix(".started").touch()
+    path.with_suffix(".started").write_text(str(os.getpid()))
     while not path.with_suffix(".end").exists():
         try:
             await asyncio.sleep(0.02)

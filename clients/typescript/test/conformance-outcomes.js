@@ -8,7 +8,7 @@ import { App, Defer, RetryAfter } from 'vtq-postgres';
 export const app = new App();
 
 app.job('job', { queue: 'outcomes' }, async ({ path, ending, watches }, ctx) => {
-  const note = (event) => writeFileSync(`${path}.${event}`, '');
+  const note = (event) => writeFileSync(`${path}.${event}`, String(process.pid));
   note('started');
   while (!existsSync(`${path}.end`)) {
     if (watches && ctx.signal.aborted) note('cancelled');

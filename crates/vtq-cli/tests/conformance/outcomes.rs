@@ -52,11 +52,12 @@ pub(crate) async fn attempts_end_as_the_manual_says(handler: Handler) {
 async fn start(queue: &Queue, cells: &[Cell]) -> Vec<Job> {
     let mut jobs = Vec::new();
     for watches in [false, true] {
+        let started_ct = jobs.len();
         for cell in cells.iter().filter(|cell| cell.watches == watches) {
             jobs.push(queue.send(cell.ending, watches, cell.meanwhile == Meanwhile::Timeout).await);
         }
-        for job in &jobs {
-            job.wait_for("started").await;
+        for job in &mut jobs[started_ct..] {
+            queue.wait_for_start(job).await;
         }
     }
     jobs

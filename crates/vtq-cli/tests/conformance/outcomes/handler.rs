@@ -48,6 +48,8 @@ impl Handler {
         match (cell.ending, cell.meanwhile) {
             // vtq takes no reply after its signal, and no response to a request that it has dropped.
             (Ending::Deferral, Meanwhile::Shutdown) if self.is_external() => "Released",
+            // Another job may have ended the process, so a worker command runs this one again.
+            (Ending::Crash, Meanwhile::Timeout) if !self.is_external() && self != Self::Rust => "Failed",
             _ => cell.result,
         }
     }

@@ -2,11 +2,12 @@
 //!
 //! A payload has `path`, `ending` and `watches`. Its handler creates the file `<path>.started`, and waits for
 //! `<path>.end`. If it watches for a cancellation and sees one, it creates `<path>.cancelled`. It creates `<path>.ended`
-//! just before it ends.
+//! just before it ends. A handler whose crash ends a shared process writes the process ID to `<path>.started`.
 
 use std::fs;
 use std::path::PathBuf;
 
+use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -14,7 +15,7 @@ use tokio_postgres::Client;
 use vtq_tests::{TestDb, connect, wait_until};
 
 use super::table::Meanwhile;
-use crate::program::LIMIT;
+use crate::program::{LIMIT, wait_for_exit};
 
 /// How a handler ends. A chosen delay is an hour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +31,8 @@ pub(super) enum Ending {
 pub(super) struct Job {
     id: i64,
     ending: Ending,
+    /// The delivery whose handler has started.
+    read_ct: i32,
     folder: TempDir,
 }
 
@@ -74,7 +77,14 @@ impl Queue {
         let policy = times_out.then(|| json!({"timeout": 4}));
         let send = r#"SELECT vtq.send('outcomes', $1, '{"vtq_kind": "job"}', policy => $2)"#;
         let id = self.client.query_one(send, &[&payload, &policy]).await.unwrap().get(0);
-        Job { id, ending, folder }
+        Job { id, ending, read_ct: 1, folder }
+    }
+
+    /// An earlier delivery may have been sent to a process that had just crashed.
+    pub(super) async fn wait_for_start(&self, job: &mut Job) {
+        job.wait_for("started").await;
+        let read_ct = "SELECT read_ct FROM vtq.outcomes WHERE msg_id = $1";
+        job.read_ct = self.client.query_one(read_ct, &[&job.id]).await.unwrap().get(0);
     }
 
     pub(super) async fn cancel(&self, jobs: &[Job]) {
@@ -96,6 +106,11 @@ impl Queue {
 
     pub(super) async fn wait_for_end(&self, job: &Job, meanwhile: Meanwhile) {
         job.wait_for("ended").await;
+        if job.ending == Ending::Crash
+            && let Ok(pid) = fs::read_to_string(job.path("started")).unwrap().parse()
+        {
+            wait_for_exit(Pid::from_raw(pid)).await;
+        }
         let what = format!("the outcome of job {} ({:?})", job.id, job.ending);
         wait_until(LIMIT, &what, async || self.result(job, meanwhile).await != "Running").await;
     }
@@ -106,14 +121,16 @@ impl Queue {
             SELECT jsonb_build_object(
                 'is_done', EXISTS (SELECT FROM vtq.outcomes_archive WHERE msg_id = $1),
                 'is_dead', EXISTS (SELECT FROM vtq.outcomes_dlq WHERE msg_id = $1),
-                'outcomes', ARRAY(SELECT outcome FROM vtq.attempts('outcomes', $1) WHERE outcome !~ '^late_'),
+                'outcomes', ARRAY(
+                    SELECT outcome FROM vtq.attempts('outcomes', $1) WHERE read_ct >= $2 AND outcome !~ '^late_'
+                ),
                 'used', (SELECT read_ct - refunded_ct FROM vtq.outcomes WHERE msg_id = $1),
                 'hours', (SELECT round(extract(epoch FROM vt - now()) / 3600) FROM vtq.outcomes WHERE msg_id = $1)
             )";
-        let json: Value = self.client.query_one(state, &[&job.id]).await.unwrap().get(0);
+        let json: Value = self.client.query_one(state, &[&job.id, &job.read_ct]).await.unwrap().get(0);
         let State { is_done, is_dead, mut outcomes, used, hours } = State::deserialize(&json).unwrap();
         // A worker command repeats the jobs of a crashed process until it knows which one is at fault.
-        if job.ending == Ending::Crash && meanwhile == Meanwhile::Nothing {
+        if job.ending == Ending::Crash && matches!(meanwhile, Meanwhile::Nothing | Meanwhile::Timeout) {
             outcomes.retain(|outcome| outcome != "released");
         }
         let outcomes: Vec<&str> = outcomes.iter().map(String::as_str).collect();
@@ -121,7 +138,7 @@ impl Queue {
             _ if is_dead => "Dead",
             _ if is_done => "Done",
             (Meanwhile::Cancel, [] | ["cancelled"], None, _) => "Ignored",
-            (Meanwhile::LostLease, [] | ["abandoned" | "never_started"], Some(2), Some(6)) => "Ignored",
+            (Meanwhile::LostLease, [] | ["abandoned" | "never_started"], _, Some(6)) => "Ignored",
             (_, [], ..) => "Running",
             (_, ["failed" | "panicked"], Some(1), Some(0)) => "Failed",
             (_, ["failed"], Some(1), Some(1)) => "Failed, with its delay",
