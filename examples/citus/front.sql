@@ -210,19 +210,19 @@ AS $$
 BEGIN
     -- The messages with a unique key may all be on other shards.
     IF num_nonnulls(VARIADIC unique_keys) = 0 THEN
-        options := options - '{unique_until,unique_for,on_conflict,max_wait}'::text[];
+        options := options - '{unique_until,unique_for,on_conflict,max_wait,unique_scope}'::text[];
     END IF;
     RETURN (
         SELECT jsonb_build_object('sent', jsonb_agg(jsonb_build_array(s.msg_id, s.outcome) ORDER BY s.place))
         FROM jsonb_to_record(options) AS o (
             delay interval, visible_at timestamptz, priority integer, max_attempts integer, policy jsonb,
             expires_at timestamptz, retry_until timestamptz, unique_until text, unique_for interval, on_conflict text,
-            max_wait interval
+            max_wait interval, unique_scope text
         )
         CROSS JOIN LATERAL vtq.send_batch_report(
             queue, messages, headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at,
             o.retry_until, unique_keys, o.unique_until, o.unique_for, o.on_conflict, o.max_wait, group_keys,
-            exclusive_keys
+            exclusive_keys, o.unique_scope
         ) AS s
     );
 END;

@@ -43,7 +43,8 @@ COMMENT ON FUNCTION vtq.cancel(text, bigint) IS 'Removes a queued message, even 
 -- vtq.cancel_all: removes the queued messages that match a filter, oldest first, even if they are running.
 --   queue    queue name
 --   filter   as in vtq.find; '{}' means all queued messages. In a loop, set sent_before to its start, so that it terminates
---   qty      the maximum number of messages in this call, 1 to 10000. Batches keep the transactions short
+--   qty      the maximum number of messages in this call, 1 to 10000; default all. Batches keep the
+--            transactions short
 --   after_msg_id
 --            last_msg_id from the previous call; null: from the first message
 --   act      the operation ID, which is the first call's start time in microseconds since 1970. Calls with the same ID
@@ -56,7 +57,7 @@ COMMENT ON FUNCTION vtq.cancel(text, bigint) IS 'Removes a queued message, even 
 CREATE OR REPLACE FUNCTION vtq.cancel_all(
     queue text,
     filter jsonb,
-    qty integer DEFAULT 1000,
+    qty integer DEFAULT NULL,
     after_msg_id bigint DEFAULT NULL,
     act bigint DEFAULT 0,
     OUT cancelled bigint,
@@ -68,19 +69,27 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    batch record := vtq._lock_batch(queue, filter, qty, after_msg_id);
+    end_id CONSTANT bigint := vtq._end_of_call(queue, qty);
+    batch record;
 BEGIN
     IF act = 0 THEN
         act := vtq._new_operation_id();
     END IF;
-    cancelled := vtq._cancel_locked(queue, batch.msg_ids, act, filter);
-    locked := cardinality(batch.locked_ids);
-    last_msg_id := batch.last_msg_id;
+    cancelled := 0;
+    locked := 0;
+    last_msg_id := after_msg_id;
+    LOOP
+        batch := vtq._lock_batch(queue, filter, coalesce(qty, 10000), last_msg_id);
+        cancelled := cancelled + vtq._cancel_locked(queue, batch.msg_ids, act, filter);
+        locked := locked + cardinality(batch.locked_ids);
+        last_msg_id := CASE WHEN (batch.last_msg_id >= end_id) IS NOT TRUE THEN batch.last_msg_id END;
+        EXIT WHEN qty IS NOT NULL OR last_msg_id IS NULL;
+    END LOOP;
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.cancel_all(text, jsonb, integer, bigint, bigint)
-    IS 'Removes up to qty queued messages that match a vtq.find filter. Repeat the call with after_msg_id => last_msg_id until that is null.';
+    IS 'Removes the queued messages that match a vtq.find filter. With qty, repeat the call with after_msg_id => last_msg_id until that is null.';
 
 -- vtq.run_now: makes a delayed or retrying message due now, and ends its sleep. Its ID and attempt count do not change.
 --   queue    queue name
@@ -117,7 +126,7 @@ COMMENT ON FUNCTION vtq.run_now(text, bigint) IS 'Makes a delayed or retrying me
 CREATE OR REPLACE FUNCTION vtq.run_now_all(
     queue text,
     filter jsonb,
-    qty integer DEFAULT 1000,
+    qty integer DEFAULT NULL,
     after_msg_id bigint DEFAULT NULL,
     OUT due bigint,
     OUT locked bigint,
@@ -128,20 +137,51 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    batch record := vtq._lock_batch(queue, '{"is_due": false}' || filter, qty, after_msg_id);
+    end_id CONSTANT bigint := vtq._end_of_call(queue, qty);
+    batch record;
 BEGIN
-    due := vtq._run_now(queue, batch.msg_ids);
-    PERFORM vtq._end_backoffs(queue, batch.msg_ids, true);
-    IF filter ?| '{msg_id,step}' OR filter ->> 'wait_reason' = 'suspended' THEN
-        PERFORM vtq._end_sleeps(queue, batch.msg_ids);
-    END IF;
-    locked := cardinality(batch.locked_ids);
-    last_msg_id := batch.last_msg_id;
+    due := 0;
+    locked := 0;
+    last_msg_id := after_msg_id;
+    LOOP
+        batch := vtq._lock_batch(queue, '{"is_due": false}' || filter, coalesce(qty, 10000), last_msg_id);
+        due := due + vtq._run_now(queue, batch.msg_ids);
+        PERFORM vtq._end_backoffs(queue, batch.msg_ids, true);
+        IF filter ?| '{msg_id,step}' OR filter ->> 'wait_reason' = 'suspended' THEN
+            PERFORM vtq._end_sleeps(queue, batch.msg_ids);
+        END IF;
+        locked := locked + cardinality(batch.locked_ids);
+        last_msg_id := CASE WHEN (batch.last_msg_id >= end_id) IS NOT TRUE THEN batch.last_msg_id END;
+        EXIT WHEN qty IS NOT NULL OR last_msg_id IS NULL;
+    END LOOP;
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.run_now_all(text, jsonb, integer, bigint)
-    IS 'Makes up to qty delayed or retrying messages that match a vtq.find filter due now. Repeat the call as for vtq.cancel_all.';
+    IS 'Makes the delayed or retrying messages that match a vtq.find filter due now. With qty, repeat the call as for vtq.cancel_all.';
+
+-- vtq._end_of_call: the ID at which a bulk operation without qty stops, so that senders cannot keep it running.
+--   queue, qty   as in vtq.cancel_all
+--   returns  the highest queued ID; null if qty is given
+--   index    primary key
+--   raises   VT001
+CREATE OR REPLACE FUNCTION vtq._end_of_call(queue text, qty integer)
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    last_id bigint;
+BEGIN
+    IF qty IS NULL THEN
+        PERFORM vtq._setting(queue);
+        EXECUTE format('SELECT coalesce(max(m.msg_id), 0) FROM vtq.%I AS m', queue) INTO last_id;
+    END IF;
+    RETURN last_id;
+END;
+$$;
 
 -- vtq._lock_batch: locks the next queued messages that match a filter, in the order of msg_id.
 --   queue .. after_msg_id   as in vtq.cancel_all
@@ -218,7 +258,7 @@ BEGIN
 END;
 $$;
 
--- vtq._cancel: removes queued messages.
+-- vtq._cancel: removes queued messages. sql/core/cancelled.sql describes the rows that stay until their handlers have stopped.
 --   queue    queue name
 --   msg_ids  the messages, locked by the caller
 --   reason   as in vtq._after_removal
@@ -236,17 +276,23 @@ DECLARE
     removed_ct bigint;
     held jsonb;
     removals vtq._removal[];
+    kept CONSTANT jsonb := CASE WHEN reason = 'cancelled' THEN vtq._keep_slots(queue, msg_ids) END;
 BEGIN
     EXECUTE format($sql$
         WITH removed AS (
             DELETE FROM vtq.%1$I AS m
-            WHERE m.msg_id = ANY ($1)
+            WHERE m.msg_id = ANY ($1) AND NOT vtq._is_cancelled(m)
             RETURNING m.msg_id, m.read_ct, vtq._attempt(m) AS attempt, m.last_read_at AS started,
                 vtq._is_leased(m) AS is_leased, vtq._removal_of(m) AS removal
         )
         SELECT count(*), jsonb_agg(to_jsonb(r)) FILTER (WHERE r.is_leased), array_agg(r.removal) FILTER (WHERE (r.removal).msg_id IS NOT NULL)
         FROM removed AS r
     $sql$, queue) INTO removed_ct, held, removals USING msg_ids;
+    IF kept IS NOT NULL THEN
+        removed_ct := removed_ct + jsonb_array_length(kept);
+        held := coalesce(held, '[]') || kept;
+        removals := removals || ARRAY(SELECT k.removal FROM jsonb_to_recordset(kept) AS k (removal vtq._removal));
+    END IF;
     IF removed_ct > 0 THEN
         PERFORM vtq._after_removal(queue, removals, reason);
     END IF;

@@ -19,7 +19,7 @@ DECLARE
     batch_size CONSTANT integer := 1000;
     matching_sql CONSTANT text := format($sql$
         SELECT m.msg_id FROM vtq.%I AS m
-        WHERE ($1 -> 'headers' IS NULL OR m.headers @> ($1 -> 'headers'))
+        WHERE NOT vtq._is_cancelled(m) AND ($1 -> 'headers' IS NULL OR m.headers @> ($1 -> 'headers'))
             AND CASE WHEN $3 IS NOT NULL AND (m.message @> $3) IS NOT TRUE THEN false WHEN $2 IS NULL THEN $3 IS NOT NULL
                 WHEN NOT m.message @? %L THEN false
                 ELSE vtq._payload_matches(m.message, $1 -> 'message', $2) END

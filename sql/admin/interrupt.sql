@@ -19,7 +19,6 @@ SET jit = off
 SET lock_timeout = '1s'
 AS $$
 DECLARE
-    no_worker CONSTANT integer := 2147483647;
     m record;
 BEGIN
     PERFORM vtq._setting(queue);
@@ -46,7 +45,7 @@ BEGIN
     END IF;
     -- With started_read_ct, a read after the lease has expired does not refund the delivery again.
     EXECUTE format('UPDATE vtq.%I AS m SET holder = $2, refunded_ct = m.refunded_ct + 1, started_read_ct = m.read_ct WHERE m.msg_id = $1', queue)
-    USING msg_id, -CASE WHEN m.holder > 0 THEN m.holder ELSE no_worker END;
+    USING msg_id, vtq._interrupted_holder(m.holder);
     PERFORM vtq._record(queue, msg_id, m.read_ct, m.attempt, m.last_read_at, 'released', clock_timestamp(), vtq._interruption_reason(), NULL);
     RETURN true;
 END;

@@ -339,7 +339,7 @@ $$;
 --   writes   vtq._taken, up to 10000 rows
 --   index    _taken_until, _<queue>_freed
 -- A row is kept while it reserves its key, while undo can restore its message, and while it is the newest
--- that supersedes an older copy.
+-- that supersedes an older copy or a dead letter.
 CREATE OR REPLACE FUNCTION vtq._expire_taken(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -348,6 +348,10 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 DECLARE
+    letters CONSTANT regclass := to_regclass(format('vtq.%I', queue || '_dlq'));
+    has_dead_letter CONSTANT text := CASE WHEN letters IS NULL THEN 'false' ELSE format($sql$EXISTS (
+        SELECT FROM %s AS d WHERE d.unique_key = p.unique_key AND d.unique_until <> 'done' AND d.msg_id < p.msg_id OFFSET 0
+    )$sql$, letters) END;
     removed_ct bigint;
 BEGIN
     EXECUTE format($sql$
@@ -359,6 +363,7 @@ BEGIN
                 AND NOT (p.is_final AND NOT EXISTS (
                     SELECT FROM vtq._taken AS n
                     WHERE n.queue = $1 AND n.unique_key = p.unique_key AND n.msg_id > p.msg_id AND n.is_final
+                        AND (n.unique_kind IS NULL OR n.unique_kind = p.unique_kind)
                     OFFSET 0
                 ) AND (
                     EXISTS (SELECT FROM vtq.%1$I AS o WHERE o.unique_key = p.unique_key AND o.is_key_free AND o.msg_id < p.msg_id OFFSET 0)
@@ -367,11 +372,12 @@ BEGIN
                         WHERE o.queue = $1 AND o.unique_key = p.unique_key AND o.msg_id < p.msg_id AND o.saved_until > $2
                         OFFSET 0
                     )
+                    OR %2$s
                 ))
             LIMIT 10000
             FOR UPDATE SKIP LOCKED
         ))
-    $sql$, queue) USING queue, clock_timestamp();
+    $sql$, queue, has_dead_letter) USING queue, clock_timestamp();
     GET DIAGNOSTICS removed_ct = ROW_COUNT;
     RETURN removed_ct = 10000;
 END;

@@ -16,9 +16,66 @@ CREATE OR REPLACE FUNCTION vtq.move_all(
     queue text,
     to_queue text,
     filter jsonb,
-    qty integer DEFAULT 1000,
+    qty integer DEFAULT NULL,
     after_msg_id bigint DEFAULT NULL,
     act bigint DEFAULT 0,
+    OUT moved bigint,
+    OUT in_flight bigint,
+    OUT taken bigint,
+    OUT locked bigint,
+    OUT last_msg_id bigint
+)
+RETURNS record
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    end_id bigint;
+    batch record;
+BEGIN
+    IF to_queue = queue THEN
+        RAISE EXCEPTION 'to_queue "%" is the source queue, but must be a different queue', to_queue USING ERRCODE = '22023';
+    END IF;
+    PERFORM vtq._check_to_queue(queue, to_queue);
+    -- Superseded messages are never moved. An operator's role may not archive them, and leaves that to a sweep.
+    IF has_table_privilege(to_regclass(format('vtq.%I', queue || '_archive')), 'INSERT') THEN
+        PERFORM vtq._sweep_superseded(queue, clock_timestamp(), 10000);
+    END IF;
+    end_id := vtq._end_of_call(queue, qty);
+    IF act = 0 THEN
+        act := vtq._new_operation_id();
+    END IF;
+    moved := 0;
+    in_flight := 0;
+    taken := 0;
+    locked := 0;
+    last_msg_id := after_msg_id;
+    LOOP
+        batch := vtq._move_batch(queue, to_queue, filter, coalesce(qty, 10000), last_msg_id, act);
+        moved := moved + batch.moved;
+        in_flight := in_flight + batch.in_flight;
+        taken := taken + batch.taken;
+        locked := locked + batch.locked;
+        last_msg_id := CASE WHEN (batch.last_msg_id >= end_id) IS NOT TRUE THEN batch.last_msg_id END;
+        EXIT WHEN qty IS NOT NULL OR last_msg_id IS NULL;
+    END LOOP;
+END;
+$$;
+
+COMMENT ON FUNCTION vtq.move_all(text, text, jsonb, integer, bigint, bigint)
+    IS 'Moves the queued messages that match a vtq.find filter to another queue, except those in flight. With qty, repeat the call as for vtq.cancel_all.';
+
+-- vtq._move_batch: one batch of vtq.move_all.
+--   arguments, returns, writes, raises   as in vtq.move_all. qty is not null
+CREATE OR REPLACE FUNCTION vtq._move_batch(
+    queue text,
+    to_queue text,
+    filter jsonb,
+    qty integer,
+    after_msg_id bigint,
+    act bigint,
     OUT moved bigint,
     OUT in_flight bigint,
     OUT taken bigint,
@@ -36,14 +93,6 @@ DECLARE
     picked record;
     entered record;
 BEGIN
-    IF to_queue = queue THEN
-        RAISE EXCEPTION 'to_queue "%" is the source queue, but must be a different queue', to_queue USING ERRCODE = '22023';
-    END IF;
-    PERFORM vtq._check_to_queue(queue, to_queue);
-    -- Superseded messages are never moved. An operator's role may not archive them, and leaves that to a sweep.
-    IF has_table_privilege(to_regclass(format('vtq.%I', queue || '_archive')), 'INSERT') THEN
-        PERFORM vtq._sweep_superseded(queue, clock_timestamp(), 10000);
-    END IF;
     batch := vtq._lock_batch(queue, filter, qty, after_msg_id);
     LOOP
         BEGIN
@@ -70,10 +119,7 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq.move_all(text, text, jsonb, integer, bigint, bigint)
-    IS 'Moves up to qty queued messages that match a vtq.find filter to another queue, except those in flight. Repeat the call as for vtq.cancel_all.';
-
--- vtq._pick_for_move: chooses the messages that one call of vtq.move_all moves, and their order.
+-- vtq._pick_for_move: chooses the messages that one batch of vtq.move_all moves, and their order.
 --   queue, to_queue, filter   as in vtq.move_all
 --   batch_ids, batch_end      msg_ids and last_msg_id of vtq._lock_batch
 --   returns  msg_ids: locked, in order · in_flight_ids: the running messages of the batch · last_msg_id: as in vtq.move_all
@@ -102,7 +148,7 @@ DECLARE
     is_movable CONSTANT text := format($sql$CASE
         WHEN vtq._is_in_flight(m, $2) THEN false
         WHEN m.unique_key IS NULL THEN true
-        ELSE NOT vtq._is_superseded(m, %L) AND vtq._key_conflict(%L, m.unique_key, 'moved', NULL) IS NULL
+        ELSE NOT vtq._is_superseded(m, %L) AND vtq._key_conflict(%L, m.unique_key, 'moved', NULL, m.unique_kind) IS NULL
     END$sql$, queue, to_queue);
     query text;
 BEGIN

@@ -389,7 +389,8 @@ BEGIN
             redrive.queue, redrive.filter, redrive.patch, redrive.message, redrive.to_queue, redrive.delay, qty::integer,
             CASE WHEN redrive.can_undo OR coalesce(redrive.patch, redrive.message) IS NOT NULL THEN act END
         );
-        is_exhausted := batch.msg_ids = '{}' AND NOT vtq._has_untaken(redrive.queue, coalesce(redrive.to_queue, redrive.queue), redrive.filter);
+        is_exhausted := batch.msg_ids = '{}'
+            AND NOT vtq._has_untaken(redrive.queue, coalesce(redrive.to_queue, redrive.queue), redrive.filter, redrive.delay);
         redrive.sent_ct := redrive.sent_ct + cardinality(batch.msg_ids);
         redrive.taken_ct := batch.taken;
         IF batch.msg_ids <> '{}' THEN

@@ -10,8 +10,8 @@
 --   qty      the limit for this call, 1 to 10000; call again until msg_ids is empty
 --   act      as in vtq.cancel_all. vtq.undo restores the originals, and vtq.kept lists them. A changed payload always
 --            requires a copy. Other dead letters lose no data, so they are retried even if the role cannot store a copy
---   returns  msg_ids: the original ids of those moved, in ascending order · taken: how many were skipped because another
---            message has their unique_key or id; counted only by the last call, which moves fewer than qty
+--   returns  msg_ids: the original ids of those moved, in ascending order · taken: how many were skipped, as in
+--            vtq.redrive_taken; counted only by the last call, which moves fewer than qty
 --   writes   vtq.<queue>_dlq, vtq._<queue>_removed, vtq.<queue> or vtq.<to_queue>
 --   index    _<queue>_dlq_age
 --   raises   VT001, 22023, VT004; VT007 if the filter names one msg_id, as vtq.redrive
@@ -166,7 +166,7 @@ BEGIN
         change := coalesce(change, '{}') || restart || jsonb_build_object('restart', vtq._new_operation_id());
     END IF;
     msg_ids := coalesce(vtq._redrive_some(queue, target, qty, filter, change, act, delay), '{}');
-    taken := CASE WHEN cardinality(msg_ids) < qty THEN vtq._taken_ct(queue, target, filter) ELSE 0 END;
+    taken := CASE WHEN cardinality(msg_ids) < qty THEN vtq._taken_ct(queue, target, filter, delay) ELSE 0 END;
 END;
 $$;
 

@@ -47,8 +47,8 @@ COMMENT ON FUNCTION vtq.redrive(text, bigint, interval)
 --            msg_id is a number or an array. headers and message match by containment. dead_before and dead_after are
 --            timestamps. In a loop, set dead_before to its start time, so that it finishes even if messages fail again
 --            The key error_contains matches text in the last error's message, in any case, and search a value as in vtq.search
---   returns  how many were moved. Dead letters whose unique_key or id is taken are skipped. The last call reports their
---            count in a NOTICE, and vtq.redrive_taken returns it
+--   returns  how many were moved. vtq.redrive_taken counts the dead letters that are skipped, and the last call reports
+--            that count in a NOTICE
 --   writes   vtq.<queue>_dlq, vtq.<queue>
 --   index    _<queue>_dlq_age
 --   raises   VT001, 22023, VT004
@@ -65,7 +65,8 @@ BEGIN
     IF moved_ct < qty THEN
         taken_ct := vtq.redrive_taken(queue, filter);
         IF taken_ct > 0 THEN
-            RAISE NOTICE '% dead letters of queue "%" were not retried: another message has their unique_key or ID', taken_ct, queue;
+            RAISE NOTICE '% dead letters of queue "%" were not retried: they have expired, or another message has or has completed their unique_key',
+                taken_ct, queue USING HINT = 'A retry by ID runs a dead letter unless its unique_key is in use.';
         END IF;
     END IF;
     RETURN moved_ct;
@@ -94,11 +95,11 @@ $$;
 COMMENT ON FUNCTION vtq.redrive_batch(text, integer, jsonb)
     IS 'Retries up to qty dead letters, oldest first, and returns their IDs. Pass these to vtq.outcomes to follow the results.';
 
--- vtq.redrive_taken: counts the dead letters that cannot be redriven, since another message has their unique_key or id.
+-- vtq.redrive_taken: counts the dead letters that a bulk retry skips: see vtq._taken_condition and vtq._outdated_condition.
 --   queue    queue name
 --   filter   as in vtq.redrive_all
 --   returns  how many
---   index    _<queue>_dlq_age, _<queue>_unique
+--   index    _<queue>_dlq_age, _<queue>_held
 --   raises   VT001, 22023, VT004
 CREATE OR REPLACE FUNCTION vtq.redrive_taken(queue text, filter jsonb DEFAULT '{}')
 RETURNS bigint
@@ -112,7 +113,7 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.redrive_taken(text, jsonb)
-    IS 'Counts the dead letters that cannot be retried because another message has their unique_key or ID.';
+    IS 'Counts the dead letters that a bulk retry skips: those that have expired, whose unique_key or ID is in use, or whose newer copy has succeeded.';
 
 -- vtq._redrive_some: moves dead letters back into their queue, or into another one, the oldest first.
 --   queue      the source queue
@@ -158,15 +159,15 @@ BEGIN
         EXECUTE format($sql$
             SELECT ARRAY(
                 SELECT d.msg_id FROM vtq.%1$I AS d
-                WHERE %2$s AND NOT %3$s
+                WHERE %2$s AND NOT %3$s AND NOT %4$s
                     AND ($5 IS NULL OR vtq._has_step($6, d.msg_id, vtq._step_run(d), $5))
                     AND ($7 IS NULL OR vtq._has_reopenable_step($6, d.msg_id, vtq._step_run(d), $7))
                 ORDER BY d.dead_lettered_at, d.msg_id
                 LIMIT $4
                 FOR UPDATE SKIP LOCKED
             )
-        $sql$, queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue)) INTO ids
-        USING wanted.dead_before, wanted.dead_after, wanted.rest, qty, change ->> 'from_step', queue, change ->> 'reopen';
+        $sql$, queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue), vtq._outdated_condition(queue, filter, delay))
+        INTO ids USING wanted.dead_before, wanted.dead_after, wanted.rest, qty, change ->> 'from_step', queue, change ->> 'reopen';
         BEGIN
             moved_ids := vtq._redrive(queue, to_queue, vtq._untaken(queue, to_queue, ids), due, change, act, filter);
             -- A user's trigger can discard every row, so the passes are limited.
@@ -185,8 +186,8 @@ $$;
 --   queue     the source queue
 --   to_queue  the target queue; in another queue they get new ids
 --   msg_ids   the dead letters
---   returns   their msg_ids in order; only the first of several with the same key
---   index     primary keys, _<to_queue>_unique, _taken_pk
+--   returns   their msg_ids in order; only the first of several copies
+--   index     primary keys, _<to_queue>_held, _taken_pk
 CREATE OR REPLACE FUNCTION vtq._untaken(queue text, to_queue text, msg_ids bigint[])
 RETURNS bigint[]
 LANGUAGE plpgsql
@@ -201,21 +202,24 @@ BEGIN
     EXECUTE format($sql$
         SELECT array_agg(d.msg_id ORDER BY d.msg_id)
         FROM (
-            SELECT l.msg_id, l.unique_key, row_number() OVER (PARTITION BY l.unique_key ORDER BY l.msg_id) AS nth
+            SELECT l.msg_id, l.unique_key, l.unique_kind, row_number() OVER (PARTITION BY l.unique_key ORDER BY l.msg_id) AS nth,
+                row_number() OVER (PARTITION BY l.unique_key, l.unique_kind ORDER BY l.msg_id) AS nth_of_kind,
+                first_value(l.unique_kind) OVER (PARTITION BY l.unique_key ORDER BY l.msg_id) AS first_kind
             FROM vtq.%1$I AS l
             WHERE l.msg_id = ANY ($1)
         ) AS d
-        WHERE (d.unique_key IS NULL OR d.nth = 1) AND NOT %2$s
+        WHERE (d.unique_key IS NULL OR d.nth = 1 OR d.nth_of_kind = 1 AND NOT vtq._kinds_conflict(d.unique_kind, d.first_kind))
+            AND NOT %2$s
     $sql$, queue || '_dlq', vtq._taken_condition(queue, to_queue)) INTO ids USING msg_ids;
     RETURN ids;
 END;
 $$;
 
--- vtq._taken_ct: counts the dead letters that cannot be moved, since another message has their unique_key or id.
---   queue, to_queue, filter   as in vtq._redrive_some
---   index    _<queue>_dlq_age, _<to_queue>_unique
+-- vtq._taken_ct: counts the dead letters that a bulk retry skips.
+--   queue, to_queue, filter, delay   as in vtq._redrive_some
+--   index    _<queue>_dlq_age, _<to_queue>_held
 --   raises   VT001, 22023, VT004
-CREATE OR REPLACE FUNCTION vtq._taken_ct(queue text, to_queue text, filter jsonb)
+CREATE OR REPLACE FUNCTION vtq._taken_ct(queue text, to_queue text, filter jsonb, delay interval DEFAULT NULL)
 RETURNS bigint
 LANGUAGE plpgsql
 STABLE
@@ -230,17 +234,17 @@ DECLARE
 BEGIN
     PERFORM vtq._check_dlq(queue);
     EXECUTE format(
-        'SELECT count(*) FROM vtq.%I AS d WHERE %s AND %s', queue || '_dlq', vtq._dlq_condition(),
-        vtq._taken_condition(queue, to_queue)
+        'SELECT count(*) FROM vtq.%I AS d WHERE %s AND (%s OR %s)', queue || '_dlq', vtq._dlq_condition(),
+        vtq._taken_condition(queue, to_queue), vtq._outdated_condition(queue, filter, delay)
     ) INTO taken_ct USING wanted.dead_before, wanted.dead_after, wanted.rest;
     RETURN taken_ct;
 END;
 $$;
 
 -- vtq._has_untaken: whether a dead letter matches a filter and could be moved, even if another transaction has locked it.
---   queue, to_queue, filter   as in vtq._redrive_some
---   index    _<queue>_dlq_age, _<to_queue>_unique
-CREATE OR REPLACE FUNCTION vtq._has_untaken(queue text, to_queue text, filter jsonb)
+--   queue, to_queue, filter, delay   as in vtq._redrive_some
+--   index    _<queue>_dlq_age, _<to_queue>_held
+CREATE OR REPLACE FUNCTION vtq._has_untaken(queue text, to_queue text, filter jsonb, delay interval DEFAULT NULL)
 RETURNS boolean
 LANGUAGE plpgsql
 STABLE
@@ -254,7 +258,8 @@ DECLARE
     has_one boolean;
 BEGIN
     EXECUTE format(
-        'SELECT EXISTS (SELECT FROM vtq.%I AS d WHERE %s AND NOT %s)', queue || '_dlq', vtq._dlq_condition(), vtq._taken_condition(queue, to_queue)
+        'SELECT EXISTS (SELECT FROM vtq.%I AS d WHERE %s AND NOT %s AND NOT %s)', queue || '_dlq', vtq._dlq_condition(),
+        vtq._taken_condition(queue, to_queue), vtq._outdated_condition(queue, filter, delay)
     ) INTO has_one USING wanted.dead_before, wanted.dead_after, wanted.rest;
     RETURN has_one;
 END;
@@ -271,10 +276,31 @@ IMMUTABLE
 SET search_path = pg_catalog
 AS $$
     SELECT format(
-        '(CASE WHEN d.unique_key IS NOT NULL THEN vtq._key_conflict(%L, d.unique_key, %L, NULL) IS NOT NULL ELSE false END',
+        '(CASE WHEN d.unique_key IS NOT NULL THEN vtq._key_conflict(%L, d.unique_key, %L, NULL, d.unique_kind) IS NOT NULL ELSE false END',
         to_queue, vtq._redrive_origin(queue, to_queue)
     ) || CASE WHEN queue = to_queue THEN format(' OR EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = d.msg_id OFFSET 0)', queue) ELSE '' END
         || ')'
+$$;
+
+-- vtq._outdated_condition: the condition by which a retry skips a dead letter, unless its filter names IDs.
+--   queue, filter, delay   as in vtq._redrive_some
+--   returns  SQL about a row d: it would run after its expires_at, or its unique_until is started and a newer copy has
+--            succeeded. A filter that selects the expired dead letters by their reason or their cause also retries them
+CREATE OR REPLACE FUNCTION vtq._outdated_condition(queue text, filter jsonb, delay interval)
+RETURNS text
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT CASE WHEN filter ? 'msg_id' THEN 'false' ELSE format($sql$(
+        (d.expires_at <= %L) IS TRUE AND NOT (%L AND d.headers @> '{"vtq_dead_letter": {"reason": "expired"}}')
+        OR CASE WHEN d.unique_until <> 'done' THEN EXISTS (
+            SELECT FROM vtq._taken AS t
+            WHERE t.queue = %L AND t.unique_key = d.unique_key AND t.msg_id > d.msg_id AND t.is_final
+                AND vtq._kinds_conflict(t.unique_kind, d.unique_kind)
+            OFFSET 0
+        ) ELSE false END
+    )$sql$, vtq._iso(clock_timestamp() + coalesce(delay, '0')), (filter ?| '{reason,cause}') IS TRUE, queue) END
 $$;
 
 -- vtq._check_untaken: rejects a dead letter whose unique_key or id belongs to another message.
@@ -291,19 +317,20 @@ SET jit = off
 AS $$
 DECLARE
     unique_key text;
+    unique_kind text;
     is_taken boolean;
     holder bigint;
 BEGIN
     EXECUTE format(
-        'SELECT d.unique_key, EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = d.msg_id) FROM vtq.%I AS d WHERE d.msg_id = $1',
+        'SELECT d.unique_key, d.unique_kind, EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = d.msg_id) FROM vtq.%I AS d WHERE d.msg_id = $1',
         queue, queue || '_dlq'
-    ) INTO unique_key, is_taken USING msg_id;
+    ) INTO unique_key, unique_kind, is_taken USING msg_id;
     IF is_taken AND to_queue = queue THEN
         RAISE EXCEPTION 'the ID of dead letter %/% is taken by a queued message', queue, msg_id
             USING ERRCODE = 'VT007', HINT = 'Retry it after that message has completed.';
     END IF;
     IF unique_key IS NOT NULL THEN
-        holder := vtq._key_conflict(to_queue, unique_key, vtq._redrive_origin(queue, to_queue), NULL);
+        holder := vtq._key_conflict(to_queue, unique_key, vtq._redrive_origin(queue, to_queue), NULL, unique_kind);
         IF holder IS NOT NULL THEN
             RAISE EXCEPTION 'unique_key "%" of dead letter %/% is taken by message %', unique_key, queue, msg_id,
                 CASE WHEN to_queue = queue THEN holder::text ELSE to_queue || '/' || holder END
@@ -361,12 +388,8 @@ BEGIN
     );
     PERFORM vtq._send_redrive_notices_v2(queue, moved.old_ids, to_queue, moved.new_ids, vtq._redrive_details(change));
     PERFORM vtq._remove_dead_letters(queue, moved.old_ids, 'redriven');
-    IF change ->> 'from_step' IS NULL THEN
-        PERFORM vtq._end_runs(discarded_ids, act);
-    ELSE
-        -- Without the privileges to cancel the old children, this fails. They would run beside the new ones.
-        PERFORM vtq._cancel_descendants(discarded_ids, act + 1);
-    END IF;
+    -- Without the privileges to cancel the old children, this fails. They would run beside the new ones.
+    PERFORM vtq._cancel_descendants(discarded_ids, act + 1);
     RETURN moved.old_ids;
 END;
 $$;

@@ -6,8 +6,8 @@
 --   qty        the limit for this call, 1 to 10000; call again until moved is 0
 --   filter     as in vtq.redrive_all
 --   returns  moved: how many. They keep the same fields as with vtq.redrive, except msg_id and read_ct. The header
---            vtq_moved_from records their origin · taken: how many were skipped because a message of to_queue has their
---            unique_key; counted only by the last call, which moves fewer than qty
+--            vtq_moved_from records their origin · taken: how many were skipped, as in vtq.redrive_taken but
+--            for the keys of to_queue; counted only by the last call, which moves fewer than qty
 --   writes   vtq.<queue>_dlq, vtq.<to_queue>; vtq.<queue> where a group was paused for one of them
 --   index    _<queue>_dlq_age
 --   raises   VT001, 22023, VT004

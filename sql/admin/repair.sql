@@ -201,7 +201,8 @@ BEGIN
     PERFORM vtq._confine_ids(name);
     RETURN QUERY SELECT r FROM vtq._advance_sequences(name) AS r;
     PERFORM vtq._transfer_functions(name);
-    -- This comes last, because its lock blocks sends until the transaction ends.
+    -- These come last, because their locks block sends until the transaction ends.
+    PERFORM vtq._drop_kindless_index(name);
     PERFORM vtq._keep_index_partial(name);
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RAISE;

@@ -31,7 +31,8 @@ BEGIN
         PERFORM vtq_citus.reject_remote(queue, ARRAY[msg_id]);
     END IF;
     -- The lock has its own statement, so that the next one sees the steps of a transaction that this one has waited for.
-    EXECUTE format('SELECT true AS is_queued FROM vtq.%I AS m WHERE m.msg_id = $1 FOR UPDATE', queue) INTO m USING msg_id;
+    EXECUTE format('SELECT true AS is_queued FROM vtq.%I AS m WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m) FOR UPDATE', queue)
+    INTO m USING msg_id;
     at := clock_timestamp();
     due := vtq._check_due(at, delay, visible_at, NULL);
     IF m.is_queued IS NULL THEN
@@ -39,7 +40,8 @@ BEGIN
     END IF;
     EXECUTE format($sql$
         SELECT vtq._is_leased(m) AS is_leased, vtq._is_suspended(m, %1$L, $2) AS is_suspended, vtq._deadline(m) AS deadline,
-            m.lane IS NOT NULL AND NOT (vtq._is_group(m.lane) AND vtq._is_head(m) AND vtq._was_delivered(m)) AS rejoins
+            m.lane IS NOT NULL AND NOT (vtq._is_group(m.lane) AND vtq._is_head(m) AND vtq._was_delivered(m)) AS rejoins,
+            vtq._is_held_back(m) AS is_held_back
         FROM vtq.%1$I AS m
         WHERE m.msg_id = $1
     $sql$, queue) INTO m USING msg_id, at;
@@ -52,6 +54,9 @@ BEGIN
             USING ERRCODE = '22023';
     END IF;
 
+    IF m.is_held_back THEN
+        EXECUTE format('UPDATE vtq.%I AS m SET started_read_ct = -1 WHERE m.msg_id = $1', queue) USING msg_id;
+    END IF;
     IF due = at THEN
         PERFORM vtq._run_now(queue, ARRAY[msg_id]);
     ELSIF m.rejoins THEN
@@ -73,7 +78,7 @@ COMMENT ON FUNCTION vtq.reschedule(text, bigint, interval, timestamptz)
 --   unique_key, kind   as in vtq.lookup_by_key
 --   returns  outcome: as in vtq.reschedule · msg_id: the message; null if there is none
 --   writes   as vtq.reschedule
---   index    _<queue>_unique, _<queue>_freed
+--   index    _<queue>_held, _<queue>_freed
 --   raises   as vtq.reschedule; VT008 if the key belongs to another shard
 CREATE OR REPLACE FUNCTION vtq.reschedule_by_key(
     queue text,

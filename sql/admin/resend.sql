@@ -8,7 +8,7 @@
 --   writes   vtq.<queue>
 --   index    the archive's primary key
 --   raises   VT001, VT004, VT008, 22023
--- A new message has the payload, headers, priority, unique key and group key that the archive stores. See vtq._enqueue.
+-- A new message has the payload, headers, priority, keys, max_attempts and policy of the archived one. See vtq._enqueue.
 CREATE OR REPLACE FUNCTION vtq.resend(queue text, msg_ids bigint[])
 RETURNS TABLE (msg_id bigint, new_msg_id bigint, outcome text)
 LANGUAGE plpgsql
@@ -26,7 +26,8 @@ BEGIN
             coalesce(left(msg_ids::text, 80), 'null') USING ERRCODE = '22023';
     END IF;
     EXECUTE format($sql$
-        SELECT coalesce(array_agg(DISTINCT a.msg_id ORDER BY a.msg_id), '{}') AS ids, array_agg(a.unique_key) || array_agg(a.group_key) AS keys
+        SELECT coalesce(array_agg(DISTINCT a.msg_id ORDER BY a.msg_id), '{}') AS ids,
+            array_agg(a.unique_key) || array_agg(a.group_key) || array_agg(a.exclusive_key) AS keys
         FROM vtq.%I AS a WHERE a.msg_id = ANY ($1)
     $sql$, queue || '_archive') INTO archived USING msg_ids;
     IF to_regclass('vtq._shard') IS NOT NULL THEN
@@ -36,7 +37,7 @@ BEGIN
         BEGIN
             sent := vtq._enqueue_stored(queue, format($sql$
                 SELECT to_jsonb(a) FROM vtq.%I AS a
-                WHERE a.msg_id = i.msg_id AND (a.unique_key IS NULL OR vtq._key_conflict(%L, a.unique_key, 'resent', NULL) IS NULL)
+                WHERE a.msg_id = i.msg_id AND (a.unique_key IS NULL OR vtq._key_conflict(%L, a.unique_key, 'resent', NULL, a.unique_kind) IS NULL)
                 ORDER BY a.archived_at DESC
                 LIMIT 1
             $sql$, queue || '_archive', queue), archived.ids, 'resent');

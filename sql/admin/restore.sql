@@ -55,7 +55,7 @@ BEGIN
             EXECUTE format($sql$
                 SELECT ARRAY(
                     SELECT r.msg_id FROM vtq.%I AS r
-                    WHERE r.act = $1 AND r.msg_id = $2 AND NOT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = $2)
+                    WHERE r.act = $1 AND r.msg_id = $2 AND NOT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = $2 AND NOT vtq._is_cancelled(m))
                         AND vtq._is_restorable($3, $1, r.msg_id, r.content)
                     FOR UPDATE SKIP LOCKED
                 )

@@ -93,13 +93,14 @@ BEGIN
             EXECUTE format($sql$
                 SELECT ARRAY(
                     SELECT r.msg_id FROM vtq.%1$I AS r
-                    WHERE r.act = $1 AND NOT EXISTS (SELECT FROM vtq.%2$I AS m WHERE m.msg_id = r.msg_id)
+                    WHERE r.act = $1 AND NOT EXISTS (SELECT FROM vtq.%2$I AS m WHERE m.msg_id = r.msg_id AND %3$s)
                         AND CASE WHEN r.verb <> $3 THEN false WHEN $3 = 'cancel' THEN vtq._is_restorable($4, $1, r.msg_id, r.content) ELSE true END
                     ORDER BY r.msg_id
                     LIMIT $2
                     FOR UPDATE SKIP LOCKED
                 )
-            $sql$, store, vtq._saved_from(queue, verb)) INTO ids USING act, vtq._undo_window(verb, qty), verb, queue;
+            $sql$, store, vtq._saved_from(queue, verb), CASE verb WHEN 'cancel' THEN 'NOT vtq._is_cancelled(m)' ELSE 'true' END)
+            INTO ids USING act, vtq._undo_window(verb, qty), verb, queue;
             restored := CASE verb WHEN 'cancel' THEN vtq._undo_cancel(queue, act, ids, qty) ELSE vtq._undo_purge(queue, act, ids) END;
             IF vtq._may_have_steps() THEN
                 EXECUTE format($sql$
@@ -178,13 +179,15 @@ AS $$
 DECLARE
     store CONSTANT text := '_' || queue || '_removed';
     ids bigint[];
+    leases jsonb;
 BEGIN
     EXECUTE format($sql$
         SELECT ARRAY(
             SELECT s.msg_id
             FROM (
                 SELECT r.msg_id, vtq._position(m) AS lane_place,
-                    m.unique_key IS NULL OR r.msg_id = max(r.msg_id) OVER (PARTITION BY m.unique_key) AS is_newest,
+                    m.unique_key IS NULL OR vtq._has_left_key(m)
+                        OR r.msg_id = max(r.msg_id) OVER (PARTITION BY m.unique_key, r.content ->> 'unique_kind') AS is_newest,
                     -- This is the order of msg_id, except that no message goes before an earlier one of its group.
                     CASE
                         WHEN m.group_key IS NULL THEN r.msg_id
@@ -199,10 +202,12 @@ BEGIN
             LIMIT $3
         )
     $sql$, store) INTO ids USING act, msg_ids, qty;
+    leases := vtq._remove_slot_rows(queue, ids);
     ids := (vtq._enqueue_stored(
         queue, format('SELECT vtq._before_interruption(r.content) FROM vtq.%I AS r WHERE r.act = %s AND r.msg_id = i.msg_id', store, act),
         ids, 'restored'
     )).old_ids;
+    PERFORM vtq._return_slots(queue, leases) WHERE leases IS NOT NULL;
     EXECUTE format('DELETE FROM vtq.%I AS r WHERE r.act = $1 AND r.msg_id = ANY ($2)', store) USING act, ids;
     PERFORM vtq._resume_all(queue, ids);
     RETURN cardinality(ids);
@@ -226,6 +231,7 @@ $$;
 --   queue, act, msg_id, content   its row in the undo table
 --   index    _taken_pk, primary key of the undo table
 -- An older copy never runs after a newer one, so of several copies that one operation has saved, only the newest returns.
+-- A job that is half done always returns: see vtq._has_left_key.
 CREATE OR REPLACE FUNCTION vtq._is_restorable(queue text, act bigint, msg_id bigint, content jsonb)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -236,19 +242,21 @@ SET jit = off
 AS $$
 DECLARE
     key text := content ->> 'unique_key';
+    kind text := content ->> 'unique_kind';
     newer_ids bigint[];
     has_newer boolean := false;
 BEGIN
-    IF key IS NULL THEN
+    IF key IS NULL OR content ->> 'unique_until' = 'released' THEN
         RETURN true;
     END IF;
     SELECT array_agg(t.msg_id) INTO newer_ids FROM vtq._taken AS t
-    WHERE t.queue = _is_restorable.queue AND t.unique_key = key AND t.msg_id > _is_restorable.msg_id AND t.saved_until IS NOT NULL;
+    WHERE t.queue = _is_restorable.queue AND t.unique_key = key AND t.msg_id > _is_restorable.msg_id AND t.saved_until IS NOT NULL
+        AND vtq._kinds_conflict(t.unique_kind, kind);
     IF newer_ids IS NOT NULL THEN
         EXECUTE format('SELECT EXISTS (SELECT FROM vtq.%I AS r WHERE r.act = $1 AND r.msg_id = ANY ($2))', '_' || queue || '_removed')
         INTO has_newer USING act, newer_ids;
     END IF;
-    RETURN NOT has_newer AND vtq._key_conflict(queue, key, 'restored', msg_id) IS NULL;
+    RETURN NOT has_newer AND vtq._key_conflict(queue, key, 'restored', msg_id, kind) IS NULL;
 END;
 $$;
 
@@ -298,12 +306,13 @@ BEGIN
     EXECUTE format($sql$
         INSERT INTO vtq.%1$I (
             msg_id, dead_lettered_at, enqueued_at, last_read_at, expires_at, read_ct, refunded_ct, max_attempts, priority,
-            unique_key, unique_until, unique_for, group_key, exclusive_key, retry_until, policy, headers, message, batch_id, is_awaited
+            unique_key, unique_until, unique_for, group_key, exclusive_key, retry_until, policy, headers, message, batch_id, is_awaited,
+            unique_kind
         )
         SELECT d.msg_id, d.dead_lettered_at, d.enqueued_at, d.last_read_at, d.expires_at, d.read_ct, d.refunded_ct,
             d.max_attempts, d.priority, d.unique_key, d.unique_until, d.unique_for, d.group_key, d.exclusive_key,
             -- jsonb_populate_record would turn a body that is JSON null into SQL null.
-            d.retry_until, d.policy, d.headers, l.letter -> 'message', d.batch_id, d.is_awaited
+            d.retry_until, d.policy, d.headers, l.letter -> 'message', d.batch_id, d.is_awaited, d.unique_kind
         FROM unnest($1) AS l (letter)
         CROSS JOIN LATERAL jsonb_populate_record(NULL::vtq.%1$I, l.letter) AS d
     $sql$, queue || '_dlq')
@@ -376,8 +385,9 @@ BEGIN
     -- undo data. A role whose privileges were granted by hand may not be able to write it.
     IF verb IN ('cancel', 'move') AND has_table_privilege('vtq._taken', 'INSERT') AND has_table_privilege('vtq._taken', 'UPDATE') THEN
         EXECUTE format($sql$
-            INSERT INTO vtq._taken AS t (queue, unique_key, msg_id, until, is_final, saved_until)
-            SELECT %1$L, m.unique_key, m.msg_id, 'epoch', false, $2 FROM vtq.%1$I AS m WHERE m.msg_id = ANY ($1) AND m.unique_key IS NOT NULL
+            INSERT INTO vtq._taken AS t (queue, unique_key, unique_kind, msg_id, until, is_final, saved_until)
+            SELECT %1$L, m.unique_key, m.unique_kind, m.msg_id, 'epoch', false, $2
+            FROM vtq.%1$I AS m WHERE m.msg_id = ANY ($1) AND m.unique_key IS NOT NULL
             ON CONFLICT ON CONSTRAINT _taken_pk DO UPDATE SET saved_until = excluded.saved_until
         $sql$, queue) USING msg_ids, greatest(clock_timestamp(), 'epoch'::timestamptz + act * interval '1 microsecond') + interval '25 hours';
     END IF;

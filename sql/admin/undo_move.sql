@@ -54,6 +54,7 @@ BEGIN
         $sql$, store) INTO restored_ids, gone USING act, batch.msg_ids, batch.new_ids;
     END IF;
     PERFORM vtq._move_steps(batch.target, gone, queue, restored_ids);
+    PERFORM vtq._move_batch_waits(batch.target, gone, queue, restored_ids);
     PERFORM vtq._forward_ids(batch.target, gone, queue, restored_ids, NULL);
     PERFORM vtq._cancel(batch.target, gone);
     PERFORM vtq._remove_dead_letters(batch.target, gone, 'purged');

@@ -4,8 +4,8 @@
 -- vtq._drop_unused_functions: drops the private functions that the previous release no longer defined and that nothing calls.
 --   names, digests   the functions of this release: qualified name and digest of the body, as parallel arrays.
 --                    crates/vtq/src/migrate/digest.rs defines the digest
---   is_installed     whether this transaction has installed them. Queues still have their old functions then, so only
---                    ambiguous overloads are dropped
+--   is_installed     whether this transaction has installed them. Queues still have their old functions then, so
+--                    nothing is dropped
 --   writes   pg_proc
 -- Only a function with vtq's comment for private functions is dropped, never an application's own. A function that a
 -- supported program calls remains part of the release, so it is in `names`.
@@ -30,11 +30,11 @@ DECLARE
     );
     unused regprocedure;
     expired_oids oid[] := '{}';
-    shadowed_oids oid[] := '{}';
     -- The per-queue functions with these prefixes call only current functions.
     current_prefixes text[];
     has_dropped boolean := true;
 BEGIN
+    PERFORM vtq._set_aside_shadowed(current_oids) WHERE is_installed;
     FOR unused IN
         SELECT p.oid
         FROM pg_catalog.pg_proc AS p
@@ -43,9 +43,7 @@ BEGIN
             AND d.description ~ '^Private: (it may change or go at any release|retired by vtq .*)[.]$'
             AND p.oid <> ALL (current_oids) AND pg_has_role(p.proowner, 'USAGE')
     LOOP
-        IF vtq._is_shadowed(unused, current_oids) THEN
-            shadowed_oids := shadowed_oids || unused::oid;
-        ELSIF vtq._retire(unused) AND NOT is_installed THEN
+        IF vtq._retire(unused) AND NOT is_installed THEN
             expired_oids := expired_oids || unused::oid;
         END IF;
     END LOOP;
@@ -67,11 +65,11 @@ BEGIN
             retired AS MATERIALIZED (
                 SELECT p.oid, p.proname
                 FROM pg_catalog.pg_proc AS p
-                WHERE p.oid = ANY (expired_oids || shadowed_oids)
+                WHERE p.oid = ANY (expired_oids)
             )
             SELECT r.oid
             FROM retired AS r
-            WHERE r.oid = ANY (shadowed_oids) OR NOT EXISTS (
+            WHERE NOT EXISTS (
                 SELECT FROM callers AS c
                 WHERE c.oid <> r.oid AND CASE WHEN strpos(c.body, r.proname) > 0 THEN c.body ~ ('\m' || r.proname || '"?\s*\(') END
             )
@@ -87,19 +85,51 @@ BEGIN
 END;
 $$;
 
--- vtq._is_shadowed: whether one of the current functions accepts every call of an old one, so that those calls are ambiguous.
--- Builds before 0.1.0 gave functions further arguments with defaults.
-CREATE OR REPLACE FUNCTION vtq._is_shadowed(old regprocedure, current_oids oid[])
-RETURNS boolean
-LANGUAGE sql
-STABLE
+-- vtq._set_aside_shadowed: renames and retires the old versions of the functions that have gained optional arguments.
+--   current_oids   the functions of this release
+--   writes   pg_proc
+-- Under one name, both versions would accept the same calls. A view or a running call refers to the old one by its OID, and
+-- so keeps working.
+CREATE OR REPLACE FUNCTION vtq._set_aside_shadowed(current_oids oid[])
+RETURNS void
+LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT EXISTS (
-        SELECT FROM pg_catalog.pg_proc AS o JOIN pg_catalog.pg_proc AS n ON n.proname = o.proname AND n.pronamespace = o.pronamespace
-        WHERE o.oid = $1 AND n.oid = ANY ($2) AND n.pronargs - n.pronargdefaults <= o.pronargs
+DECLARE
+    old record;
+BEGIN
+    FOR old IN
+        SELECT o.oid::regprocedure AS function, format('_%s_with_%s', o.proname, o.pronargs) AS new_name
+        FROM pg_catalog.pg_proc AS n
+        JOIN pg_catalog.pg_proc AS o ON o.proname = n.proname AND o.pronamespace = n.pronamespace
+        WHERE n.oid = ANY (current_oids) AND o.pronargs BETWEEN n.pronargs - n.pronargdefaults AND n.pronargs - 1
             AND ARRAY(SELECT unnest(n.proargtypes) LIMIT o.pronargs) = ARRAY(SELECT unnest(o.proargtypes))
-    )
+            AND pg_has_role(o.proowner, 'USAGE')
+    LOOP
+        EXECUTE format('ALTER FUNCTION %s RENAME TO %I', old.function, old.new_name);
+        PERFORM vtq._retire(old.function);
+    END LOOP;
+END;
+$$;
+
+-- vtq._drop_kindless_index: drops the index by which releases before 0.8.0 kept a unique key from all other kinds.
+--   writes   the index _<queue>_unique, whose lock blocks sends until the transaction ends
+-- The old per-queue functions need it. The first lock blocks no send, and its wait is long enough to cancel an autovacuum.
+CREATE OR REPLACE FUNCTION vtq._drop_kindless_index(queue text)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET lock_timeout = '2s'
+AS $$
+DECLARE
+    index CONSTANT regclass := vtq._kindless_index(queue);
+BEGIN
+    IF index IS NOT NULL AND vtq._has_current_functions(queue) THEN
+        EXECUTE format('LOCK TABLE ONLY vtq.%I IN SHARE UPDATE EXCLUSIVE MODE', queue);
+        SET LOCAL lock_timeout = '200ms';
+        EXECUTE format('DROP INDEX %s', index);
+    END IF;
+END;
 $$;
 
 -- vtq._replace_migration_record: the trigger that lets a replicated row of vtq._migration replace the subscriber's own.

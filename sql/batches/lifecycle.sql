@@ -177,6 +177,7 @@ BEGIN
         DELETE FROM vtq._follow_up AS f
         WHERE f.batch_id = batch.batch_id AND f.msg_id IS NULL AND NOT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = f.queue);
     END IF;
+    PERFORM vtq._drop_batch_waits(batch_id, NULL);
     FOR try IN REVERSE 20..0 LOOP
         step := vtq._remove_members(batch_id, qty, act);
         child_batch_ids := child_batch_ids || step.child_batch_ids;

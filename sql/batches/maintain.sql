@@ -139,6 +139,7 @@ BEGIN
         IF is_needed THEN
             UPDATE vtq._batch AS b SET kept_until = at + interval '24 hours' WHERE b.batch_id = expired_id;
         ELSE
+            PERFORM vtq._drop_batch_waits(expired_id, NULL);
             DELETE FROM vtq._batch_count AS c WHERE c.batch_id = expired_id;
             PERFORM vtq._forget_successes(expired_id);
             DELETE FROM vtq._follow_up AS f WHERE f.batch_id = expired_id;
@@ -204,6 +205,7 @@ BEGIN
     IF NOT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.queue = _detach_batches.queue) THEN
         RETURN '{}';
     END IF;
+    PERFORM vtq._drop_batch_waits(NULL, queue);
     damaged_ids := vtq._drop_lost_members(queue);
     FOREACH relation IN ARRAY ARRAY[to_regclass(format('vtq.%I', queue)), to_regclass(format('vtq.%I', queue || '_dlq'))] LOOP
         CONTINUE WHEN relation IS NULL;

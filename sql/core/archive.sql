@@ -1,13 +1,13 @@
 -- Finished messages, in vtq.<queue>_archive, and the partitions that an insert needs.
 
--- vtq._archive_insert: the statement that puts messages into the archive. Only sql/per_queue/ack.sql has its own.
+-- vtq._archive_insert_v2: the statement that puts messages into the archive. Only sql/per_queue/ack.sql has its own.
 --   queue           queue name, checked
 --   at              the archive time, as an expression
 --   headers         their headers, as an expression about a row r
 --   superseded_by   the newer copy that superseded them, as an expression; default: they were completed
 --   returns  SQL about a CTE removed, which has the columns of vtq.<queue> that the archive has as well
 -- It is embedded in other statements as text, so that a single statement both deletes and archives a message.
-CREATE OR REPLACE FUNCTION vtq._archive_insert(
+CREATE OR REPLACE FUNCTION vtq._archive_insert_v2(
     queue text,
     at text,
     headers text DEFAULT 'r.headers',
@@ -20,10 +20,11 @@ SET search_path = pg_catalog
 AS $$
     SELECT format($sql$INSERT INTO vtq.%1$I (
                             msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, unique_key,
-                            group_key, headers, message, superseded_by
+                            unique_kind, group_key, exclusive_key, max_attempts, policy, headers, message, superseded_by
                         )
                         SELECT r.msg_id, %2$s, r.enqueued_at, r.last_read_at, r.read_ct, r.refunded_ct, r.priority,
-                            r.unique_key, r.group_key, %3$s, coalesce(r.message, 'null'), %4$s
+                            r.unique_key, r.unique_kind, r.group_key, r.exclusive_key, r.max_attempts, r.policy, %3$s,
+                            coalesce(r.message, 'null'), %4$s
                         FROM removed AS r$sql$, queue || '_archive', at, headers, superseded_by)
 $$;
 

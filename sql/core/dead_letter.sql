@@ -190,18 +190,18 @@ BEGIN
             WHERE m.msg_id = requested.msg_id
             RETURNING m.msg_id, m.enqueued_at, m.last_read_at, m.expires_at, m.read_ct, m.refunded_ct,
                 m.max_attempts, m.priority, m.unique_key, m.unique_until, m.unique_for, m.group_key, m.exclusive_key,
-                m.retry_until, m.policy, m.headers, m.message, m.batch_id, m.is_awaited, requested.reason,
+                m.retry_until, m.policy, m.headers, m.message, m.batch_id, m.is_awaited, m.unique_kind, requested.reason,
                 vtq._attempt(m) AS attempt, vtq._is_unstarted(m) AS is_unstarted, vtq._removal_of(m) AS removal
         ),
         inserted AS (
             INSERT INTO vtq.%2$I (
                 msg_id, dead_lettered_at, enqueued_at, last_read_at, expires_at, read_ct, refunded_ct,
                 max_attempts, priority, unique_key, unique_until, unique_for, group_key, exclusive_key, retry_until, policy,
-                batch_id, is_awaited, headers, message
+                batch_id, is_awaited, unique_kind, headers, message
             )
             SELECT r.msg_id, $3, r.enqueued_at, r.last_read_at, r.expires_at, r.read_ct, r.refunded_ct,
                 r.max_attempts, r.priority, r.unique_key, r.unique_until, r.unique_for, r.group_key, r.exclusive_key,
-                r.retry_until, r.policy, r.batch_id, r.is_awaited,
+                r.retry_until, r.policy, r.batch_id, r.is_awaited, r.unique_kind,
                 CASE
                     WHEN r.headers IS NULL THEN '{}'
                     WHEN jsonb_typeof(r.headers) = 'object' THEN r.headers

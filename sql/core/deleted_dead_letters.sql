@@ -1,7 +1,7 @@
 -- Dead members of a batch that were removed with DELETE.
 --
--- A member that is in no table normally counts as succeeded. So vtq records how many dead letters each batch should have,
--- and counts the absent ones as dropped.
+-- Until its batch ends, a member that is in no table counts as succeeded, and it may become a dead letter after that end. So vtq
+-- records how many dead letters each batch should have, and counts the absent ones as dropped.
 
 -- vtq._count_dead_members: records members that have entered or left the dead-letter table.
 --   queue      queue name

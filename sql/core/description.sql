@@ -63,13 +63,15 @@ BEGIN
     IF coalesce(fields ->> 'unique_key', fields ->> 'group_key', fields ->> 'exclusive_key') IS NULL THEN
         msg_id := vtq.send(
             o.queue, description -> 'payload', headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at,
-            o.retry_until, NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait
+            o.retry_until, NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait,
+            unique_scope => vtq._described_text(fields, 'unique_scope', 'the message')
         );
     ELSE
         sent := vtq.send_report(
             o.queue, description -> 'payload', headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at,
             o.retry_until, vtq._described_text(fields, 'unique_key', 'the message'), o.unique_until, o.unique_for, o.on_conflict,
-            o.max_wait, vtq._described_text(fields, 'group_key', 'the message'), vtq._described_text(fields, 'exclusive_key', 'the message')
+            o.max_wait, vtq._described_text(fields, 'group_key', 'the message'), vtq._described_text(fields, 'exclusive_key', 'the message'),
+            vtq._described_text(fields, 'unique_scope', 'the message')
         );
         msg_id := sent.msg_id;
         outcome := sent.outcome;
@@ -89,7 +91,7 @@ COMMENT ON FUNCTION vtq.enqueue(jsonb, jsonb)
 CREATE OR REPLACE FUNCTION vtq._description_keys()
 RETURNS text[] LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    SELECT '{queue,payload,kind,headers,delay,visible_at,priority,max_attempts,backoff,timeout,expires_at,retry_until,unique_key,unique_until,unique_for,on_conflict,max_wait,group_key,exclusive_key,batch_id,keep_result}'::text[]
+    SELECT '{queue,payload,kind,headers,delay,visible_at,priority,max_attempts,backoff,timeout,expires_at,retry_until,unique_key,unique_scope,unique_until,unique_for,on_conflict,max_wait,group_key,exclusive_key,batch_id,keep_result}'::text[]
 $$;
 
 -- vtq._enqueue_descriptions: vtq.enqueue for any number of messages. Consecutive ones with the same options form one send.
@@ -104,7 +106,7 @@ DECLARE
     -- The keys whose values can differ within one send.
     own_keys CONSTANT text[] := '{payload,kind,headers,unique_key,group_key,exclusive_key}';
     -- As in vtq.send_batch, these are an error only if no message of the call has a unique key.
-    unique_options CONSTANT text[] := '{unique_until,unique_for,on_conflict,max_wait}';
+    unique_options CONSTANT text[] := '{unique_scope,unique_until,unique_for,on_conflict,max_wait}';
     has_unique_key boolean;
     description jsonb;
     position_ct bigint := 0;
@@ -210,6 +212,7 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     o record := vtq._described_options(options, 'message ' || first_place);
+    unique_scope text := vtq._described_text(options, 'unique_scope', 'message ' || first_place);
     ids bigint[];
     outcomes text[];
     taken integer;
@@ -221,7 +224,7 @@ BEGIN
         -- Without keys, the send takes its fast path, and needs only the grant send.
         ids := ARRAY(SELECT vtq.send_batch(
             o.queue, payloads, headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at, o.retry_until,
-            NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait
+            NULL, o.unique_until, o.unique_for, o.on_conflict, o.max_wait, unique_scope => unique_scope
         ));
     ELSE
         -- With on_conflict error, the send would report a position within its own messages.
@@ -229,7 +232,7 @@ BEGIN
         FROM vtq.send_batch_report(
             o.queue, payloads, headers, o.delay, o.visible_at, o.priority, o.max_attempts, o.policy, o.expires_at, o.retry_until,
             unique_keys, o.unique_until, o.unique_for, CASE o.on_conflict WHEN 'error' THEN 'skip' ELSE o.on_conflict END, o.max_wait,
-            group_keys, exclusive_keys
+            group_keys, exclusive_keys, unique_scope
         ) AS s;
         taken := array_position(outcomes, 'skipped');
         IF o.on_conflict = 'error' AND taken IS NOT NULL THEN

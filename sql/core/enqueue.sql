@@ -6,6 +6,8 @@
 --   origin      see below
 --   from_queue  the queue that they come from, for redirected and moved
 --   due         when dead letters are due; null: now
+--   kinds       the unique_kind of each message; null if none has one
+--   is_replacement   whether they were sent with on_conflict replace: see sql/core/replacements.sql
 --   returns  the msg_id of each message, in order; null if another message has its unique key
 --   writes   vtq.<queue>; vtq._taken for redriven; vtq._batch_count for members; vtq._result for awaited messages of another
 --            queue, and vtq._step for their steps. The insert wakes sleeping workers
@@ -28,7 +30,9 @@ CREATE OR REPLACE FUNCTION vtq._enqueue(
     messages vtq._message[],
     origin text,
     from_queue text DEFAULT NULL,
-    due timestamptz DEFAULT NULL
+    due timestamptz DEFAULT NULL,
+    kinds text[] DEFAULT NULL,
+    is_replacement boolean DEFAULT false
 )
 RETURNS bigint[]
 LANGUAGE plpgsql
@@ -36,7 +40,7 @@ SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     at timestamptz := clock_timestamp();
-    enqueue text := vtq._per_queue_function(queue, 'enqueue');
+    enqueue text := vtq._per_queue_function(queue, 'enqueue_v2');
     is_new boolean := origin IN ('new', 'scheduled');
     keeps_ids boolean := origin IN ('redriven', 'restored');
     setting vtq._queue;
@@ -61,7 +65,7 @@ BEGIN
             m.unstarted_ct := 0;
             m.last_read_at := NULL;
         END IF;
-        m.is_key_free := false;
+        m.is_key_free := vtq._has_left_key(m);
         m.lane := vtq._lane(m.group_key, m.exclusive_key);
         m.vt := m.ready_at;
         IF m.lane IS NOT NULL THEN
@@ -70,7 +74,8 @@ BEGIN
             m.ready_at := 'infinity';
         END IF;
         entering := entering || m;
-        keys := keys || m.unique_key;
+        -- An undo restores a job that is half done, whichever copies have been sent since.
+        keys := keys || CASE WHEN NOT (m.is_key_free AND origin = 'restored') THEN m.unique_key END;
         has_members := has_members OR m.batch_id IS NOT NULL;
         has_awaited := has_awaited OR vtq._wants_result(m.is_awaited);
     END LOOP;
@@ -91,7 +96,7 @@ BEGIN
     ELSIF to_regproc(enqueue) IS NULL THEN
         PERFORM vtq._no_queue(queue);
     END IF;
-    EXECUTE 'SELECT ' || enqueue || '($1, $2, $3)' INTO ids USING entering, keys, keeps_ids;
+    EXECUTE 'SELECT ' || enqueue || '($1, $2, $3, $4, $5)' INTO ids USING entering, keys, kinds, keeps_ids, is_replacement;
     IF has_members THEN
         PERFORM vtq._members_entered(queue, origin, ARRAY(SELECT (unnest(entering)).batch_id), ids);
     END IF;
@@ -100,13 +105,13 @@ BEGIN
     END IF;
 
     IF num_nonnulls(VARIADIC keys) > 0 THEN
-        PERFORM vtq._check_reentered_keys(queue, keys, ids, origin);
+        PERFORM vtq._check_reentered_keys(queue, keys, ids, origin, kinds);
     END IF;
     IF has_awaited AND origin IN ('moved', 'redirected') THEN
         PERFORM vtq._move_requests(from_queue, ARRAY(SELECT CASE WHEN vtq._wants_result(e.is_awaited) THEN e.msg_id END FROM unnest(entering) AS e), queue, ids);
     END IF;
     IF origin IN ('moved', 'redirected') THEN
-        PERFORM vtq._move_steps(from_queue, o.old_ids, queue, ids),
+        PERFORM vtq._move_steps(from_queue, o.old_ids, queue, ids), vtq._move_batch_waits(from_queue, o.old_ids, queue, ids),
             vtq._forward_ids(from_queue, o.old_ids, queue, ids, o.enqueued_ats)
         FROM (
             SELECT array_agg(e.msg_id), array_agg(e.enqueued_at) FROM unnest(entering) AS e HAVING count(*) > 0
@@ -138,8 +143,15 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    m vtq._message := stored;
+    m vtq._message;
 BEGIN
+    IF vtq._is_held_back(stored) THEN
+        -- It is due. If its older copy is still there, a sweep holds it back again.
+        stored.arrives_at := CASE WHEN vtq._is_arriving(stored) THEN least(stored.arrives_at, at) END;
+        stored.ready_at := CASE WHEN vtq._awaits_turn(stored) THEN stored.ready_at ELSE least(stored.ready_at, at) END;
+        stored.vt := stored.ready_at;
+    END IF;
+    m := stored;
     m.lane_place := NULL;
     -- The priority may have been removed from the queue, or never have been one of its priorities.
     IF m.priority <> ALL (setting.priorities) THEN
@@ -234,10 +246,11 @@ DECLARE
     next record;
     has_next boolean := true;
     chunk vtq._message[] := '{}';
+    kinds text[] := '{}';
     bytes bigint := 0;
 BEGIN
     OPEN stored NO SCROLL FOR EXECUTE format($sql$
-        SELECT jsonb_populate_record(NULL::vtq._message, s.content) AS m
+        SELECT jsonb_populate_record(NULL::vtq._message, s.content) AS m, s.content ->> 'unique_kind' AS kind
         FROM unnest($1) AS i (msg_id)
         CROSS JOIN LATERAL (%s OFFSET 0) AS s (content)
     $sql$, source) USING msg_ids, argument;
@@ -246,13 +259,15 @@ BEGIN
         has_next := FOUND;
         IF has_next THEN
             chunk := chunk || next.m;
+            kinds := kinds || next.kind;
             old_ids := old_ids || (next.m).msg_id;
             bytes := bytes + pg_column_size(next.m);
         END IF;
         -- The last chunk may be empty. Its insert still checks the caller's privileges.
         IF bytes >= max_bytes OR NOT has_next THEN
-            new_ids := new_ids || vtq._enqueue(queue, chunk, origin, from_queue, due);
+            new_ids := new_ids || vtq._enqueue(queue, chunk, origin, from_queue, due, kinds);
             chunk := '{}';
+            kinds := '{}';
             bytes := 0;
         END IF;
     END LOOP;

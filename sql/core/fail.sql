@@ -184,7 +184,7 @@ BEGIN
             UPDATE vtq.%1$I AS m
             SET vt = m.ready_at, refunded_ct = m.refunded_ct + (NOT vtq._is_interrupted(m))::integer
             FROM (SELECT l.msg_id, l.read_ct FROM unnest($1, $2) AS l (msg_id, read_ct) ORDER BY l.msg_id) AS lease
-            WHERE m.msg_id = lease.msg_id AND m.read_ct = lease.read_ct AND vtq._is_leased_to(m, $3)
+            WHERE m.msg_id = lease.msg_id AND m.read_ct = lease.read_ct AND vtq._is_leased_to(m, $3) AND NOT vtq._is_cancelled(m)
             -- refunded_ct counts this delivery already, so 1 is added: the attempt that it would have been.
             RETURNING m.msg_id, m.read_ct, vtq._attempt(m) + 1 AS attempt, m.last_read_at, m.lane
         )
@@ -193,6 +193,9 @@ BEGIN
             array_agg(r.lane) FILTER (WHERE NOT vtq._is_group(r.lane)) AS exclusive_lanes
         FROM (SELECT * FROM released ORDER BY msg_id) AS r
     $sql$, queue) INTO ended USING msg_ids, read_cts, holder, clock_timestamp();
+    IF coalesce(cardinality(ended.msg_ids), 0) < cardinality(msg_ids) THEN
+        PERFORM vtq._free_slots(queue, msg_ids, read_cts);
+    END IF;
     IF ended.msg_ids IS NULL THEN
         RETURN;
     END IF;

@@ -165,6 +165,9 @@ BEGIN
             ) AS member
         )
     $sql$, queue, CASE WHEN random() < 0.1 THEN 'ASC' ELSE 'DESC' END) INTO ids USING batch_ids;
+    IF cardinality(ids) < cardinality(batch_ids) AND vtq._may_have_batch_waits() THEN
+        ids := ARRAY(SELECT unnest(ids) UNION SELECT unnest(vtq._waiting_batches(queue, batch_ids)));
+    END IF;
     RETURN ids;
 EXCEPTION
     WHEN insufficient_privilege OR lock_not_available THEN
@@ -255,7 +258,7 @@ BEGIN
             RAISE EXCEPTION '%. Run vtq doctor', vtq._explain_missing_members(missing_ct) USING ERRCODE = 'VT005';
         END IF;
     END IF;
-    PERFORM vtq._drop_deleted_children(batch_id) WHERE batch.state <> 'succeeded';
+    PERFORM vtq._drop_deleted_members(batch_id) WHERE batch.state <> 'succeeded';
     -- One statement counts the members and clears the pending rows, so a concurrent redrive keeps its row.
     WITH counted AS MATERIALIZED (
         SELECT c.*, c.queued = 0 AND c.queues = locked_queues AS is_drained FROM vtq._count_members(batch.batch_id) AS c

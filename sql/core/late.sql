@@ -86,8 +86,8 @@ $$;
 
 -- vtq._renew: extends a worker's leases, and returns the state of each.
 --   arguments   as in vtq.extend
---   returns  a row for each lease · place: its position in the arrays · state: held, interrupted (extended too),
---            settled (see vtq._endings) or gone
+--   returns  a row for each lease · place: its position in the arrays · state: held, interrupted or cancelled (both are
+--            extended too), settled (see vtq._endings) or gone
 --   writes, raises   as in vtq.extend
 --   index    primary keys
 CREATE OR REPLACE FUNCTION vtq._renew(
@@ -100,6 +100,7 @@ AS $$
 DECLARE
     held bigint[] := ARRAY(SELECT vtq.extend(queue, msg_ids, read_cts, visibility_timeout, started, holder));
     interrupted bigint[];
+    cancelled bigint[];
     settled bigint[];
     missing record;
 BEGIN
@@ -112,6 +113,12 @@ BEGIN
         interrupted := ARRAY(
             SELECT vtq.extend(queue, missing.ids, missing.read_cts, visibility_timeout, missing.started, -holder)
         );
+        IF interrupted <> '{}' THEN
+            EXECUTE format(
+                'SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND vtq._is_cancelled(m) ORDER BY 1)',
+                vtq._current_name(queue)
+            ) INTO cancelled USING interrupted;
+        END IF;
         BEGIN
             settled := ARRAY(SELECT e.msg_id FROM vtq._endings(queue, missing.ids, missing.read_cts) AS e ORDER BY 1);
         EXCEPTION WHEN lock_not_available THEN
@@ -128,6 +135,7 @@ BEGIN
     RETURN QUERY
     SELECT l.n, CASE l.id
         WHEN held[width_bucket(l.id, held)] THEN 'held'
+        WHEN cancelled[width_bucket(l.id, cancelled)] THEN 'cancelled'
         WHEN interrupted[width_bucket(l.id, interrupted)] THEN 'interrupted'
         WHEN settled[width_bucket(l.id, settled)] THEN 'settled'
         ELSE 'gone'
@@ -136,7 +144,7 @@ BEGIN
 END;
 $$;
 
--- vtq._release_interrupted: releases interrupted messages whose handlers have stopped.
+-- vtq._release_interrupted: releases interrupted messages whose handlers have stopped, and frees the slots of cancelled ones.
 --   queue, msg_ids, read_cts   the leases
 --   holder                     the number of the worker that received them
 --   returns, writes, raises    as in vtq.release
@@ -215,7 +223,7 @@ BEGIN
     IF EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = _ack_dead_letter.queue AND q.on_ack = 'archive') THEN
         archive := format(
             ', archived AS (%s)',
-            vtq._archive_insert(queue, '$3', $sql$nullif(r.headers - 'vtq_dead_letter', '{}')$sql$)
+            vtq._archive_insert_v2(queue, '$3', $sql$nullif(r.headers - 'vtq_dead_letter', '{}')$sql$)
         );
     END IF;
     EXECUTE format($sql$
@@ -250,8 +258,12 @@ BEGIN
         EXECUTE format($sql$
             UPDATE vtq.%1$I AS m SET is_key_free = true
             WHERE vtq._holds_key(m) AND m.msg_id = ANY (ARRAY(
-                SELECT (SELECT h.msg_id FROM vtq.%1$I AS h WHERE h.unique_key = r.unique_key AND vtq._holds_key(h) AND h.msg_id < r.msg_id)
-                FROM unnest($1) AS r
+                SELECT older.msg_id FROM unnest($1) AS r CROSS JOIN LATERAL (
+                    SELECT h.msg_id FROM vtq.%1$I AS h
+                    WHERE h.unique_key = r.unique_key AND vtq._holds_key(h) AND h.msg_id < r.msg_id
+                        AND vtq._kinds_conflict(h.unique_kind, r.unique_kind)
+                    OFFSET 0
+                ) AS older
             ))
         $sql$, queue) USING done.removals;
         PERFORM vtq._count_dead_members(queue, ARRAY(SELECT (unnest(done.removals)).batch_id), -1);

@@ -83,6 +83,9 @@ BEGIN
         outcomes[i] := repeated.outcome;
         vts[i] := repeated.vt;
     END LOOP;
+    IF 'stale' = ANY (outcomes) THEN
+        PERFORM vtq._free_slots(queue, msg_ids, read_cts);
+    END IF;
 END;
 $$;
 

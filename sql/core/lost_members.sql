@@ -1,9 +1,8 @@
--- Members that were lost with a table, or with its data in a restore.
+-- Members that were deleted, or lost with a table or with its data in a restore.
 --
--- A member that is in no table normally counts as succeeded, because PGMQ's clients and operators may delete rows.
--- That no longer follows once a restore or a TRUNCATE has replaced the files of a table. So vtq records the files that
--- members enter, and every acknowledgement. After a replacement, only a recorded success counts.
--- A child job always needs a recorded success, because its parent uses its result.
+-- vtq records every acknowledgement of a member. When a batch ends, a member that is in no table and has no recorded success
+-- counts as dropped. After a restore or a TRUNCATE, the records may be missing instead. So vtq also records the files that
+-- members enter, and once those were replaced, the operator decides.
 
 -- vtq._member_storage: identifies the files that store a queue's messages and dead letters.
 -- Two servers can assign the same numbers to their files. Some providers restrict pg_control_system.
@@ -160,13 +159,13 @@ BEGIN
 END;
 $$;
 
--- vtq._drop_deleted_children: counts the child jobs that were removed with DELETE as dropped.
+-- vtq._drop_deleted_members: counts the members that were removed with DELETE as dropped.
 --   batch_id  a batch that has not succeeded. The caller has locked its row and its queues
 --   writes   vtq._batch_count
 --   index    _step_children
--- Either record of a success is enough. vtq.batch_resolve writes only vtq._batch_success, and a role whose privileges
--- were granted by hand may write only the child's row. Releases before 0.3.0 wrote neither for a child without a result.
-CREATE OR REPLACE FUNCTION vtq._drop_deleted_children(batch_id bigint)
+-- For a child job, either record of a success is enough. vtq.batch_resolve writes only vtq._batch_success, and a role whose
+-- privileges were granted by hand may write only the child's row. Releases before 0.3.0 wrote neither.
+CREATE OR REPLACE FUNCTION vtq._drop_deleted_members(batch_id bigint)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
@@ -177,23 +176,35 @@ AS $$
 DECLARE
     deleted_ct bigint;
 BEGIN
-    IF NOT vtq._may_have_steps() OR NOT has_table_privilege('vtq._batch_success', 'SELECT') THEN
+    IF NOT has_table_privilege('vtq._batch_success', 'SELECT') OR vtq._has_old_members(batch_id) THEN
         RETURN;
     END IF;
-    -- One statement takes all counts, so a child that is retried concurrently is counted once.
-    SELECT CASE WHEN u.unfinished_ct > 0 AND NOT vtq._has_old_members(batch_id) THEN (
-        SELECT least(u.unfinished_ct - c.dead - c.dropped, c.succeeded - vtq._recorded_successes(batch_id))
-        FROM vtq._count_members(batch_id) AS c
-        WHERE c.queued = 0
-    ) END
-    INTO deleted_ct
-    FROM (
-        SELECT count(*) AS unfinished_ct FROM vtq._readable_step AS s
-        WHERE s.batch_id = batch_id AND s.place > 0 AND s.state <> 'done'
-    ) AS u;
+    -- One statement takes all counts, so a member that is retried concurrently is counted once.
+    SELECT c.succeeded - greatest(vtq._recorded_successes(batch_id), vtq._done_children(batch_id)) INTO deleted_ct
+    FROM vtq._count_members(batch_id) AS c
+    WHERE c.queued = 0;
     IF deleted_ct > 0 THEN
         INSERT INTO vtq._batch_count (batch_id, queue, dropped_ct, is_pending) VALUES (batch_id, '', deleted_ct, false);
     END IF;
+END;
+$$;
+
+-- vtq._done_children: how many members of a batch are child jobs whose own rows record a success.
+--   index    _step_children
+CREATE OR REPLACE FUNCTION vtq._done_children(batch_id bigint)
+RETURNS bigint
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+    IF NOT vtq._may_have_steps() THEN
+        RETURN 0;
+    END IF;
+    RETURN (SELECT count(*) FROM vtq._readable_step AS s WHERE s.batch_id = batch_id AND s.place > 0 AND s.state = 'done');
 END;
 $$;
 
@@ -278,6 +289,7 @@ AS $$
 $$;
 
 -- vtq._count_stored_members: the queued and the dead members of a batch, in the tables that exist.
+-- A message that the batch waits for counts as queued, because vtq._count_members decides its outcome.
 CREATE OR REPLACE FUNCTION vtq._count_stored_members(batch_id bigint, OUT queued bigint, OUT dead bigint)
 RETURNS record
 LANGUAGE plpgsql
@@ -290,6 +302,9 @@ DECLARE
 BEGIN
     queued := 0;
     dead := 0;
+    IF vtq._may_have_batch_waits() THEN
+        queued := (SELECT count(*) FROM vtq._batch_wait AS w WHERE w.batch_id = $1 AND NOT vtq._is_gone(w.queue));
+    END IF;
     FOR stored IN
         SELECT s.suffix, to_regclass(format('vtq.%I', q.name || s.suffix)) AS relation
         FROM unnest(vtq._batch_queues(batch_id)) AS q (name) CROSS JOIN unnest('{"",_dlq}'::text[]) AS s (suffix)

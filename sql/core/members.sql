@@ -2,7 +2,8 @@
 --
 -- A member has its batch's ID in the column batch_id, and in the header vtq_batch_id for its handler. Queued and dead members
 -- are counted in their tables. vtq._batch_count has the number that were added and dropped. All others have succeeded, unless
--- they are lost: see sql/core/lost_members.sql and sql/core/deleted_dead_letters.sql.
+-- they are lost: see sql/core/lost_members.sql and sql/core/deleted_dead_letters.sql. sql/core/batch_waits.sql adds the
+-- messages that had the unique key of a member.
 
 -- vtq._requested_batch_ids: the batches that the messages of a send ask to join.
 --   headers  as given to vtq.send_batch
@@ -320,6 +321,7 @@ AS $$
 DECLARE
     name text;
     recorded_dead_ct bigint;
+    dead_member_ct bigint;
 BEGIN
     SELECT coalesce(sum(c.added_ct), 0), coalesce(sum(c.dropped_ct), 0), sum(c.dead_ct) INTO total, dropped, recorded_dead_ct
     FROM vtq._batch_count AS c
@@ -332,8 +334,15 @@ BEGIN
             SELECT $2 + (SELECT count(*) FROM vtq.%I AS m WHERE m.batch_id = $1), $3 + (SELECT count(*) FROM vtq.%I AS d WHERE d.batch_id = $1)
         $sql$, name, name || '_dlq') INTO queued, dead USING batch_id, queued, dead;
     END LOOP;
-    IF recorded_dead_ct > dead THEN
-        dropped := dropped + vtq._deleted_dead_members(batch_id, recorded_dead_ct - dead, total - queued - dead - dropped);
+    dead_member_ct := dead;
+    IF vtq._may_have_batch_waits() THEN
+        SELECT _count_members.queued + coalesce(sum(w.queued), 0), _count_members.dead + coalesce(sum(w.dead), 0),
+            _count_members.dropped + coalesce(sum(w.dropped), 0)
+        INTO queued, dead, dropped
+        FROM unnest(queues) AS q (name) CROSS JOIN LATERAL vtq._count_batch_waits(batch_id, q.name) AS w;
+    END IF;
+    IF recorded_dead_ct > dead_member_ct THEN
+        dropped := dropped + vtq._deleted_dead_members(batch_id, recorded_dead_ct - dead_member_ct, total - queued - dead - dropped);
     END IF;
     succeeded := total - queued - dead - dropped;
 END;

@@ -31,7 +31,8 @@ RETURNS vtq._removal LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
     SELECT CASE WHEN m.unique_key IS NOT NULL OR m.lane IS NOT NULL OR m.batch_id IS NOT NULL OR vtq._records_outcome(m.is_awaited) THEN ROW(
         m.msg_id, m.unique_key, m.unique_for, m.lane, vtq._lane_position(m),
-        CASE WHEN vtq._is_head(m) THEN 'head' WHEN vtq._is_arriving(m) THEN 'arriving' END, m.batch_id, m.is_awaited
+        CASE WHEN vtq._is_head(m) THEN 'head' WHEN vtq._is_arriving(m) THEN 'arriving' END, m.batch_id, m.is_awaited,
+        m.unique_kind, m.is_key_free
     )::vtq._removal END
 $$;
 
@@ -41,12 +42,12 @@ RETURNS vtq._removal LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
     SELECT CASE WHEN d.unique_key IS NOT NULL OR d.group_key IS NOT NULL OR d.batch_id IS NOT NULL OR vtq._records_outcome(d.is_awaited) THEN ROW(
         d.msg_id, d.unique_key, d.unique_for, vtq._lane(d.group_key, NULL), NULL,
-        CASE WHEN d.group_key IS NOT NULL THEN 'dead_letter' END, d.batch_id, d.is_awaited
+        CASE WHEN d.group_key IS NOT NULL THEN 'dead_letter' END, d.batch_id, d.is_awaited, d.unique_kind, false
     )::vtq._removal END
 $$;
 
 -- vtq._has_effects: whether a removal has to reach vtq._after_removal if its reason is neither done nor moved.
--- For the other reasons, a unique key needs no work.
+-- For the other reasons, a unique key needs work only if a replacement may be waiting.
 CREATE OR REPLACE FUNCTION vtq._has_effects(r vtq._removal)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT r.lane IS NOT NULL OR r.batch_id IS NOT NULL OR vtq._records_outcome(r.is_awaited) $$;
+AS $$ SELECT r.lane IS NOT NULL OR r.batch_id IS NOT NULL OR vtq._records_outcome(r.is_awaited) OR r.is_key_free IS TRUE $$;

@@ -40,9 +40,9 @@ BEGIN
         WITH marked AS (
             UPDATE vtq.%1$I AS m
             SET is_awaited = true, headers = vtq._awaited_headers(m.headers, true)
-            WHERE m.msg_id = $1 AND (vtq._wants_result(m.is_awaited) AND m.headers ? 'vtq_result') IS NOT TRUE
+            WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m) AND (vtq._wants_result(m.is_awaited) AND m.headers ? 'vtq_result') IS NOT TRUE
         )
-        SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = $1
+        SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m)
     $sql$, queue) INTO is_queued USING msg_id;
     IF is_queued THEN
         INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at) VALUES (queue, msg_id, kept, clock_timestamp() + kept)
@@ -122,7 +122,9 @@ BEGIN
             END,
             r.ended_at
         FROM (SELECT DISTINCT u.msg_id, (u.msg_id <= $3) IS TRUE AS is_foreign FROM unnest($2) AS u (msg_id) WHERE u.msg_id IS NOT NULL) AS i
-        LEFT JOIN LATERAL (SELECT q.msg_id, q.is_awaited FROM vtq.%I AS q WHERE q.msg_id = i.msg_id AND NOT i.is_foreign OFFSET 0) AS m ON true
+        LEFT JOIN LATERAL (
+            SELECT q.msg_id, q.is_awaited FROM vtq.%I AS q WHERE q.msg_id = i.msg_id AND NOT i.is_foreign AND NOT vtq._is_cancelled(q) OFFSET 0
+        ) AS m ON true
         LEFT JOIN LATERAL (
             SELECT s.* FROM vtq._readable_result AS s
             WHERE s.queue = $1 AND s.msg_id = i.msg_id AND m.msg_id IS NULL AND NOT i.is_foreign AND vtq._is_requested(s.keep)

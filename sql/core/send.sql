@@ -16,14 +16,17 @@
 --   policy        {"backoff": {...}, "timeout": ...} of this message; default the queue's
 --   expires_at    not started after this time; must be later than the due time
 --   retry_until   not retried after this time
---   unique_key    at most one queued message has this key
---   unique_until  done (default): the key is free when the message leaves the queue · started: when a handler first starts
+--   unique_key    at most one queued message of this kind has this key
+--   unique_until  done: the key is free when the message leaves the queue · started: when a handler first starts. The
+--                 default is started with on_conflict replace, and otherwise done
 --   unique_for    the key also stays taken this long after success
 --   on_conflict   when the key is taken: skip (default): nothing is sent, the msg_id that has it is returned · replace:
---                 the waiting message takes the new payload and headers · error: VT007
+--                 the waiting message takes the new payload, headers and times · error: VT007
 --   max_wait      with replace and a delay: how far later sends may postpone the message, counted from its first send
 --   group_key     messages of one group run one after the other, in order
 --   exclusive_key  at most exclusive_limit (a queue option) messages with one key run concurrently, in any order
+--   unique_scope  kind (default): the unique key belongs to the message's kind · queue: it applies to every kind, as it
+--                 does for a message without a kind
 --   returns  the msg_id
 --   writes   vtq.<queue>
 --   raises   VT001, VT004, VT005, VT007, VT008, VT009, 22023
@@ -44,7 +47,8 @@ CREATE OR REPLACE FUNCTION vtq.send(
     on_conflict text DEFAULT NULL,
     max_wait interval DEFAULT NULL,
     group_key text DEFAULT NULL,
-    exclusive_key text DEFAULT NULL
+    exclusive_key text DEFAULT NULL,
+    unique_scope text DEFAULT NULL
 )
 RETURNS bigint
 LANGUAGE plpgsql
@@ -55,10 +59,10 @@ DECLARE
     id bigint;
 BEGIN
     IF num_nonnulls(
-        retry_until, unique_key, unique_until, unique_for, on_conflict, max_wait, group_key, exclusive_key
+        retry_until, unique_key, unique_until, unique_for, on_conflict, max_wait, group_key, exclusive_key, unique_scope
     ) > 0 THEN
         -- Calling vtq.send_report instead would add a tenth to the cost.
-        IF vtq._may_send_keyed(queue, retry_until, max_wait) THEN
+        IF unique_scope IS NULL AND vtq._may_send_keyed(queue, retry_until, max_wait) THEN
             EXECUTE 'SELECT (' || vtq._per_queue_function(queue, 'send_keyed') || '($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)).id'
             INTO id
             USING message, headers, delay, visible_at, priority, max_attempts, policy, expires_at, unique_key, unique_until, unique_for,
@@ -68,7 +72,7 @@ BEGIN
             SELECT s.msg_id INTO id
             FROM vtq.send_batch_report(
                 queue, ARRAY[message], ARRAY[headers], delay, visible_at, priority, max_attempts, policy, expires_at, retry_until,
-                ARRAY[unique_key], unique_until, unique_for, on_conflict, max_wait, ARRAY[group_key], ARRAY[exclusive_key]
+                ARRAY[unique_key], unique_until, unique_for, on_conflict, max_wait, ARRAY[group_key], ARRAY[exclusive_key], unique_scope
             ) AS s;
         END IF;
         RETURN id;
@@ -84,7 +88,7 @@ $$;
 
 COMMENT ON FUNCTION vtq.send(
     text, jsonb, jsonb, interval, timestamptz, integer, integer, jsonb, timestamptz, timestamptz, text, text, interval, text,
-    interval, text, text
+    interval, text, text, text
 )
     IS 'Sends one message to a queue and returns its msg_id: vtq.send(''orders'', ''{"id": 1}'', delay => ''5 min'').';
 
@@ -94,7 +98,7 @@ COMMENT ON FUNCTION vtq.send(
 --   headers       null, or one element (null or an object) for each message
 --   delay .. retry_until   as in vtq.send, for all of the messages
 --   unique_keys, group_keys, exclusive_keys   null, or one element for each message
---   unique_until .. max_wait   as in vtq.send, for all of the messages
+--   unique_until .. max_wait, unique_scope   as in vtq.send, for all of the messages
 --   returns  the msg_ids in the order of the messages
 --   writes   vtq.<queue>
 --   raises   VT001, VT004, VT005, VT007, VT008, VT009, 22023 with the message's position, starting at 1
@@ -115,7 +119,8 @@ CREATE OR REPLACE FUNCTION vtq.send_batch(
     on_conflict text DEFAULT NULL,
     max_wait interval DEFAULT NULL,
     group_keys text[] DEFAULT NULL,
-    exclusive_keys text[] DEFAULT NULL
+    exclusive_keys text[] DEFAULT NULL,
+    unique_scope text DEFAULT NULL
 )
 RETURNS SETOF bigint
 LANGUAGE plpgsql
@@ -125,13 +130,13 @@ DECLARE
     per_queue_function text := vtq._per_queue_function(queue, 'send_batch');
 BEGIN
     IF num_nonnulls(
-        retry_until, unique_keys, unique_until, unique_for, on_conflict, max_wait, group_keys, exclusive_keys
+        retry_until, unique_keys, unique_until, unique_for, on_conflict, max_wait, group_keys, exclusive_keys, unique_scope
     ) > 0 THEN
         RETURN QUERY
         SELECT s.msg_id
         FROM vtq.send_batch_report(
             queue, messages, headers, delay, visible_at, priority, max_attempts, policy, expires_at, retry_until, unique_keys,
-            unique_until, unique_for, on_conflict, max_wait, group_keys, exclusive_keys
+            unique_until, unique_for, on_conflict, max_wait, group_keys, exclusive_keys, unique_scope
         ) AS s
         ORDER BY s.place;
         RETURN;
@@ -146,12 +151,12 @@ $$;
 
 COMMENT ON FUNCTION vtq.send_batch(
     text, jsonb[], jsonb[], interval, timestamptz, integer, integer, jsonb, timestamptz, timestamptz, text[], text, interval,
-    text, interval, text[], text[]
+    text, interval, text[], text[], text
 )
     IS 'Sends several messages to a queue atomically, and returns their msg_ids in input order.';
 
 -- vtq.send_report: like vtq.send, but also returns the outcome.
---   queue .. exclusive_key   as in vtq.send
+--   queue .. unique_scope   as in vtq.send
 --   returns  msg_id · outcome: sent · superseded: sent, and an older message that was waiting for a retry was archived ·
 --            skipped: not sent, msg_id has the key · replaced: msg_id was waiting and has the new payload
 --   writes   vtq.<queue>, vtq.<queue>_archive
@@ -174,6 +179,7 @@ CREATE OR REPLACE FUNCTION vtq.send_report(
     max_wait interval DEFAULT NULL,
     group_key text DEFAULT NULL,
     exclusive_key text DEFAULT NULL,
+    unique_scope text DEFAULT NULL,
     OUT msg_id bigint,
     OUT outcome text
 )
@@ -182,7 +188,7 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 BEGIN
-    IF vtq._may_send_keyed(queue, retry_until, max_wait) THEN
+    IF unique_scope IS NULL AND vtq._may_send_keyed(queue, retry_until, max_wait) THEN
         EXECUTE 'SELECT * FROM ' || vtq._per_queue_function(queue, 'send_keyed') || '($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)'
         INTO msg_id, outcome
         USING message, headers, delay, visible_at, priority, max_attempts, policy, expires_at, unique_key, unique_until, unique_for,
@@ -194,14 +200,14 @@ BEGIN
     SELECT s.msg_id, s.outcome INTO msg_id, outcome
     FROM vtq.send_batch_report(
         queue, ARRAY[message], ARRAY[headers], delay, visible_at, priority, max_attempts, policy, expires_at, retry_until,
-        ARRAY[unique_key], unique_until, unique_for, on_conflict, max_wait, ARRAY[group_key], ARRAY[exclusive_key]
+        ARRAY[unique_key], unique_until, unique_for, on_conflict, max_wait, ARRAY[group_key], ARRAY[exclusive_key], unique_scope
     ) AS s;
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.send_report(
     text, jsonb, jsonb, interval, timestamptz, integer, integer, jsonb, timestamptz, timestamptz, text, text, interval, text,
-    interval, text, text
+    interval, text, text, text
 )
     IS 'Like vtq.send, but also returns the outcome: sent, superseded, skipped or replaced.';
 

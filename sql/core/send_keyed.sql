@@ -1,11 +1,11 @@
 -- The general send, which supports keys, retry_until and members of batches, and reports on each message.
 
 -- vtq.send_batch_report: like vtq.send_batch, but also returns each message's outcome.
---   queue .. exclusive_keys   as in vtq.send_batch
+--   queue .. unique_scope   as in vtq.send_batch
 --   returns  one row per message, in input order: place, its position starting at 1 · msg_id and outcome as in
 --            vtq.send_report
 --   writes   vtq.<queue>, vtq.<queue>_archive
---   index    _<queue>_unique, _taken_pk
+--   index    _<queue>_held, _taken_pk
 --   raises   VT001, VT004, VT008, 22023, VT007 with the message's position; nothing is sent then
 -- One statement inserts all messages whose unique key is free; only the others are handled one by one.
 -- Two transactions that send the same keys in opposite orders wait for each other, and one gets 40P01: send the keys
@@ -27,7 +27,8 @@ CREATE OR REPLACE FUNCTION vtq.send_batch_report(
     on_conflict text DEFAULT NULL,
     max_wait interval DEFAULT NULL,
     group_keys text[] DEFAULT NULL,
-    exclusive_keys text[] DEFAULT NULL
+    exclusive_keys text[] DEFAULT NULL,
+    unique_scope text DEFAULT NULL
 )
 RETURNS TABLE (place bigint, msg_id bigint, outcome text)
 LANGUAGE plpgsql
@@ -42,7 +43,10 @@ DECLARE
     drafts vtq._message[] := '{}';
     has_keys boolean := num_nonnulls(VARIADIC unique_keys) > 0;
     conflict_action text := coalesce(on_conflict, 'skip');
-    until text := vtq._unique_until(unique_until, on_conflict, delay);
+    until text := vtq._unique_until_v2(unique_until, on_conflict);
+    -- The unique_kind of each message; null if the keys apply to every kind.
+    kinds text[];
+    tried_id bigint;
     ids bigint[];
     is_reordered boolean := false;
     has_postponed boolean := false;
@@ -65,6 +69,9 @@ BEGIN
         cardinality(messages), retry_until, due.ready_at, unique_keys, unique_until, unique_for, on_conflict, max_wait,
         delay, group_keys, exclusive_keys
     );
+    IF unique_scope IS NOT NULL THEN
+        PERFORM vtq._check_unique_scope(has_keys OR cardinality(messages) = 0, unique_scope);
+    END IF;
     PERFORM vtq._check_deadlines(queue, due.ready_at, expires_at, retry_until, max_attempts, policy);
     IF to_regclass('vtq._shard') IS NOT NULL THEN
         IF has_keys AND num_nonnulls(VARIADIC group_keys || exclusive_keys) > 0 THEN
@@ -76,7 +83,8 @@ BEGIN
                 queue, messages, headers, unique_keys, group_keys, exclusive_keys, jsonb_build_object(
                     'delay', delay, 'visible_at', visible_at, 'priority', priority, 'max_attempts', max_attempts,
                     'policy', policy, 'expires_at', expires_at, 'retry_until', retry_until, 'max_wait', max_wait,
-                    'unique_until', unique_until, 'unique_for', unique_for, 'on_conflict', nullif(on_conflict, 'error')
+                    'unique_until', unique_until, 'unique_for', unique_for, 'on_conflict', nullif(on_conflict, 'error'),
+                    'unique_scope', unique_scope
                 ), batch_ids IS NOT NULL
             ) LOOP
                 IF conflict_action = 'error' AND outcome = 'skipped' THEN
@@ -91,8 +99,8 @@ BEGIN
         END IF;
         PERFORM vtq._check_shard_of_keys(unique_keys || group_keys || exclusive_keys);
     END IF;
-    IF has_keys AND num_nonnulls(VARIADIC group_keys) > 1 THEN
-        superseded := vtq._free_keys(queue, unique_keys, conflict_action, messages, headers, delay, max_wait);
+    IF has_keys AND headers IS NOT NULL AND unique_scope IS DISTINCT FROM 'queue' AND vtq._kindless_index(queue) IS NULL THEN
+        kinds := '{}';
     END IF;
     m.enqueued_at := due.enqueued_at;
     m.ready_at := due.ready_at;
@@ -112,30 +120,44 @@ BEGIN
             m.unique_for := CASE WHEN m.unique_key IS NOT NULL THEN unique_for END;
             m.debounce_until := CASE WHEN m.unique_key IS NOT NULL THEN m.enqueued_at + max_wait END;
         END IF;
+        IF kinds IS NOT NULL THEN
+            kinds := kinds || CASE WHEN m.unique_key IS NOT NULL THEN m.headers ->> 'vtq_kind' END;
+        END IF;
         drafts := drafts || m;
     END LOOP;
-    ids := vtq._enqueue(queue, drafts, 'new');
+    IF has_keys AND num_nonnulls(VARIADIC group_keys) > 1 THEN
+        superseded := vtq._free_keys_v2(queue, unique_keys, kinds, conflict_action, messages, headers, delay, max_wait);
+    END IF;
+    ids := vtq._enqueue(queue, drafts, 'new', kinds => kinds, is_replacement => conflict_action = 'replace');
     FOR i IN 1..cardinality(drafts) LOOP
         place := i;
         msg_id := ids[i];
         outcome := 'sent';
-        IF msg_id IS NOT NULL AND superseded ? drafts[i].unique_key THEN
+        tried_id := NULL;
+        IF msg_id IS NOT NULL AND superseded ? i::text THEN
             outcome := 'superseded';
-            PERFORM vtq._supersede(queue, (superseded ->> drafts[i].unique_key)::bigint, msg_id);
+            PERFORM vtq._supersede(queue, (superseded ->> i::text)::bigint, msg_id);
         END IF;
         WHILE msg_id IS NULL LOOP
             m := drafts[i];
             SELECT t.msg_id, t.outcome INTO taken
-            FROM vtq._take_unique(queue, m.unique_key, conflict_action, m.message, m.headers, delay, max_wait) AS t;
+            FROM vtq._take_unique(
+                queue, m.unique_key, conflict_action, m.message, m.headers, delay, max_wait, kinds[i], visible_at, expires_at, retry_until
+            ) AS t;
             IF conflict_action = 'error' AND taken.outcome = 'skipped' THEN
                 PERFORM vtq._key_taken(queue, m.unique_key, taken.msg_id, place, cardinality(messages) > 1);
             END IF;
             outcome := coalesce(taken.outcome, 'sent');
             IF outcome IN ('skipped', 'replaced') THEN
+                IF m.batch_id IS NOT NULL AND taken.msg_id IS DISTINCT FROM tried_id THEN
+                    -- If the holder has left the queue meanwhile, the key may be free. An ID that comes twice has reserved it.
+                    tried_id := taken.msg_id;
+                    CONTINUE WHEN NOT vtq._add_batch_wait(m.batch_id, queue, taken.msg_id);
+                END IF;
                 msg_id := taken.msg_id;
                 EXIT;
             END IF;
-            msg_id := (vtq._enqueue(queue, ARRAY[m], 'new'))[1];
+            msg_id := (vtq._enqueue(queue, ARRAY[m], 'new', kinds => ARRAY[kinds[i]], is_replacement => conflict_action = 'replace'))[1];
             -- A null msg_id: another session took the key between the check and the insert, and has committed. Loop again.
             IF taken.outcome = 'superseded' AND msg_id IS NOT NULL THEN
                 PERFORM vtq._supersede(queue, taken.msg_id, msg_id);
@@ -174,7 +196,7 @@ $$;
 
 COMMENT ON FUNCTION vtq.send_batch_report(
     text, jsonb[], jsonb[], interval, timestamptz, integer, integer, jsonb, timestamptz, timestamptz, text[], text, interval,
-    text, interval, text[], text[]
+    text, interval, text[], text[], text
 )
     IS 'Like vtq.send_batch, but also returns each message''s outcome: sent, superseded, skipped or replaced.';
 
@@ -216,14 +238,15 @@ BEGIN
 END;
 $$;
 
--- vtq._free_keys: makes the messages that have run or expired release the unique keys of a batch, where they must.
+-- vtq._free_keys_v2: makes the messages that have run or expired release the unique keys of a batch, where they must.
 --   queue .. max_wait   as in vtq._take_unique, for each message of the batch
---   returns  by key, the msg_id of each message that the caller is to supersede; null: none
---   index    _<queue>_unique
+--   returns  by position in the batch, the msg_id of each message that the caller is to supersede; null: none
+--   index    _<queue>_held
 -- The messages of a batch run in the order of their IDs. So a message whose key has to be freed must get its id with the rest of its batch.
-CREATE OR REPLACE FUNCTION vtq._free_keys(
+CREATE OR REPLACE FUNCTION vtq._free_keys_v2(
     queue text,
     unique_keys text[],
+    kinds text[],
     on_conflict text,
     messages jsonb[],
     headers jsonb[],
@@ -240,14 +263,17 @@ DECLARE
     held text[];
 BEGIN
     EXECUTE format($sql$
-        SELECT array_agg(m.unique_key) FROM vtq.%I AS m
+        SELECT array_agg(DISTINCT m.unique_key) FROM vtq.%I AS m
         WHERE m.unique_key = ANY ($1) AND vtq._holds_key(m) AND (vtq._was_delivered(m) OR vtq._deadline(m) <= $2)
     $sql$, queue) INTO held USING unique_keys, clock_timestamp();
     RETURN (
-        SELECT jsonb_object_agg(b.key, t.msg_id)
-        FROM unnest(unique_keys, messages, headers) AS b (key, message, header)
-        JOIN unnest(held) AS h (key) ON h.key = b.key
-        CROSS JOIN LATERAL vtq._take_unique(queue, h.key, on_conflict, b.message, b.header, delay, max_wait) AS t
+        SELECT jsonb_object_agg(b.place, t.msg_id)
+        FROM unnest(unique_keys, kinds, messages, headers) WITH ORDINALITY AS b (key, kind, message, header, place)
+        CROSS JOIN LATERAL (
+            SELECT * FROM vtq._take_unique(queue, b.key, on_conflict, b.message, b.header, delay, max_wait, b.kind)
+            WHERE b.key IN (SELECT unnest(held))
+            OFFSET 0
+        ) AS t
         WHERE t.outcome = 'superseded'
     );
 END;
@@ -363,12 +389,30 @@ CREATE OR REPLACE FUNCTION vtq._is_key(key text)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT octet_length(key) BETWEEN 1 AND 1024 $$;
 
--- vtq._unique_until: the unique_until of a message that is sent with these arguments.
--- A debounce promises that the latest payload wins, so a message that is already running must not hold the key.
+-- vtq._unique_until_v2: the unique_until of a message that is sent with these arguments.
+-- With replace, the latest payload wins, so a message that is already running must not hold the key.
 -- A plain SQL expression without SET, so that the planner inlines it.
-CREATE OR REPLACE FUNCTION vtq._unique_until(unique_until text, on_conflict text, delay interval)
+CREATE OR REPLACE FUNCTION vtq._unique_until_v2(unique_until text, on_conflict text)
 RETURNS text LANGUAGE sql IMMUTABLE PARALLEL SAFE
-AS $$ SELECT coalesce(unique_until, CASE WHEN on_conflict = 'replace' AND delay IS NOT NULL THEN 'started' ELSE 'done' END) $$;
+AS $$ SELECT coalesce(unique_until, CASE WHEN on_conflict = 'replace' THEN 'started' ELSE 'done' END) $$;
+
+-- vtq._check_unique_scope: validates the unique_scope of a send.
+--   has_key   as in vtq._check_unique_options
+--   raises   22023
+CREATE OR REPLACE FUNCTION vtq._check_unique_scope(has_key boolean, unique_scope text)
+RETURNS void
+LANGUAGE plpgsql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF unique_scope NOT IN ('kind', 'queue') THEN
+        RAISE EXCEPTION 'unique_scope "%" is not known: it must be kind or queue', left(unique_scope, 80) USING ERRCODE = '22023';
+    ELSIF has_key IS NOT TRUE THEN
+        RAISE EXCEPTION 'unique_scope "%" requires a unique_key', unique_scope USING ERRCODE = '22023';
+    END IF;
+END;
+$$;
 
 -- vtq._check_deadlines: rejects a retry_until that contradicts the message's other options.
 --   queue         queue name

@@ -388,6 +388,17 @@ BEGIN
             "lifetime": "Maintenance merges the rows, and deletes them with their batch."
         },
         {
+            "name": "_batch_wait", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
+            "subscriber": "read", "subject": "batches",
+            "grants": [
+                {"to": ["batch", "operate"], "privileges": ["SELECT", "INSERT", "DELETE"]},
+                {"to": ["send_unique", "work"], "privileges": ["SELECT", "DELETE"]},
+                {"to": ["read"], "privileges": ["SELECT"]}
+            ],
+            "ids": [{"column": "msg_id"}, {"column": "batch_id", "sequence": "_batch_ids"}],
+            "lifetime": "Maintenance deletes the rows with their batch, unless their messages have succeeded."
+        },
+        {
             "name": "_follow_up", "queue_column": "queue", "rename": "follow", "flush": "delete", "subscriber": "read",
             "subject": "follow-ups", "search": "vtq._follow_up WHERE batch_id > 0",
             "grants": [

@@ -113,19 +113,20 @@ SET enable_seqscan = off
 SET jit = off
 AS $$
 DECLARE
-    locking CONSTANT text := 'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 FOR KEY SHARE';
+    locking CONSTANT text := 'SELECT vtq._step_run(m) FROM vtq.%I AS m WHERE m.msg_id = $1 AND %s FOR KEY SHARE';
     run bigint;
     is_present boolean := true;
 BEGIN
     -- The message can change tables between two statements.
     WHILE is_present LOOP
-        EXECUTE format(locking, queue) INTO run USING msg_id;
+        EXECUTE format(locking, queue, 'NOT vtq._is_cancelled(m)') INTO run USING msg_id;
         EXIT WHEN run IS NOT NULL;
         PERFORM vtq._check_dlq(queue);
-        EXECUTE format(locking, queue || '_dlq') INTO run USING msg_id;
+        EXECUTE format(locking, queue || '_dlq', 'true') INTO run USING msg_id;
         EXIT WHEN run IS NOT NULL;
         EXECUTE format(
-            'SELECT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = $1 UNION ALL SELECT FROM vtq.%I AS d WHERE d.msg_id = $1)', queue, queue || '_dlq'
+            'SELECT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m)'
+            ' UNION ALL SELECT FROM vtq.%I AS d WHERE d.msg_id = $1)', queue, queue || '_dlq'
         ) INTO is_present USING msg_id;
     END LOOP;
     -- A truncated table looks empty to an earlier snapshot, which may not show where the message had gone by then.
@@ -255,14 +256,14 @@ BEGIN
     IF msg_ids = '{}' THEN
         RETURN;
     END IF;
-    -- An undo restores the key that a later suspension dropped. With it, a newer copy could supersede a job that is half done.
+    -- An undo restores the key that a later suspension released. With it, a newer copy could supersede a job that is half done.
     EXECUTE format(
-        'UPDATE vtq.%I AS m SET unique_key = NULL, unique_until = NULL, unique_for = NULL, is_key_free = false'
+        'UPDATE vtq.%I AS m SET unique_until = ''released'', is_key_free = true'
         ' WHERE m.msg_id = ANY ($1) AND m.unique_until = ''started''', queue
     ) USING msg_ids;
     IF has_table_privilege(to_regclass(format('vtq.%I', queue || '_dlq')), 'UPDATE') THEN
         EXECUTE format(
-            'UPDATE vtq.%I AS d SET unique_key = NULL, unique_until = NULL, unique_for = NULL'
+            'UPDATE vtq.%I AS d SET unique_until = ''released'''
             ' WHERE d.msg_id = ANY ($1) AND d.unique_until = ''started''', queue || '_dlq'
         ) USING msg_ids;
     END IF;

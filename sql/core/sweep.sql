@@ -30,6 +30,9 @@ DECLARE
     remaining bigint := qty;
     has_expired_arrival boolean;
     overfull_lanes text[];
+    waiting_ids bigint[];
+    cancelled_ids bigint[];
+    cancelled_read_cts integer[];
 BEGIN
     dead := 0;
     abandoned := 0;
@@ -85,10 +88,15 @@ BEGIN
                 SELECT m.msg_id, m.read_ct, m.unstarted_ct, m.vt,
                     vtq._is_leased(m) AS has_expired_lease, vtq._is_unstarted(m) AS is_unstarted,
                     -- vtq._sweep_superseded archives superseded messages, once their lapsed leases are recorded here.
-                    replace(vtq._state(m, $5, $3, $2), 'superseded', 'ready') AS state
+                    regexp_replace(vtq._state(m, $5, $3, $2), 'superseded|waiting', 'ready') AS state
                 FROM vtq.%1$I AS m
                 WHERE m.ctid = ANY (ARRAY(SELECT f.tid FROM found AS f))
-                    AND m.ready_at <= $2 AND m.vt <= $2
+                    AND m.ready_at <= $2 AND m.vt <= $2 AND NOT vtq._is_cancelled(m)
+                FOR UPDATE SKIP LOCKED
+            ),
+            cancelled AS MATERIALIZED (
+                SELECT m.msg_id, m.read_ct FROM vtq.%1$I AS m
+                WHERE m.ctid = ANY (ARRAY(SELECT f.tid FROM found AS f)) AND m.vt <= $2 AND vtq._is_cancelled(m)
                 FOR UPDATE SKIP LOCKED
             ),
             -- This statement records deliveries with expired leases as abandoned. If such an attempt still succeeds, its
@@ -119,13 +127,21 @@ BEGIN
                     HAVING count(*) > 0
                 ), 0),
                 count(*),
-                ARRAY(SELECT f.lane FROM front AS f WHERE NOT vtq._is_group(f.lane) GROUP BY f.lane HAVING count(*) > $6)
+                ARRAY(SELECT f.lane FROM front AS f WHERE NOT vtq._is_group(f.lane) GROUP BY f.lane HAVING count(*) > $6),
+                ARRAY(SELECT f.msg_id FROM front AS f WHERE f.state = 'waiting'),
+                ARRAY(SELECT c.msg_id FROM cancelled AS c), ARRAY(SELECT c.read_ct FROM cancelled AS c)
             FROM locked AS l
         $sql$, queue, queue || '_attempts')
-        INTO ids, reasons, recorded, taken, overfull_lanes
+        INTO ids, reasons, recorded, taken, overfull_lanes, waiting_ids, cancelled_ids, cancelled_read_cts
         USING current_priority, started, setting.max_attempts::integer, remaining, queue, setting.exclusive_limit;
         IF overfull_lanes <> '{}' THEN
             PERFORM vtq._trim_slots(queue, overfull_lanes);
+        END IF;
+        IF waiting_ids <> '{}' THEN
+            PERFORM vtq._hold_back(queue, waiting_ids);
+        END IF;
+        IF cancelled_ids <> '{}' THEN
+            PERFORM vtq._free_slots(queue, cancelled_ids, cancelled_read_cts);
         END IF;
         remaining := remaining - taken;
         abandoned := abandoned + recorded;

@@ -58,6 +58,7 @@ BEGIN
             stopped_read_ct integer,
             backend_pid integer,
             backend_read_ct integer,
+            unique_kind text,
             CONSTRAINT %3$I PRIMARY KEY (msg_id)
         )
         WITH (
@@ -79,15 +80,16 @@ BEGIN
         COMMENT ON COLUMN vtq.%1$I.vt IS 'When the message becomes visible: ready_at, or the end of its lease.';
         COMMENT ON COLUMN vtq.%1$I.read_ct IS 'Number of deliveries. It never decreases, and with msg_id it identifies the lease.';
         COMMENT ON COLUMN vtq.%1$I.refunded_ct IS 'Deliveries that do not count as attempts: attempt = read_ct - refunded_ct.';
-        COMMENT ON COLUMN vtq.%1$I.started_read_ct IS 'The last delivery whose handler is known to have started. Less than read_ct until the worker reports the start.';
+        COMMENT ON COLUMN vtq.%1$I.started_read_ct IS 'The last delivery whose handler is known to have started. Less than read_ct until the worker reports the start. Negative if the message was sent to follow an older copy.';
         COMMENT ON COLUMN vtq.%1$I.holder IS 'The worker that received the last delivery (worker_no in vtq._worker). Null for a reader that is not a worker. Negative after vtq.interrupt.';
         COMMENT ON COLUMN vtq.%1$I.unstarted_ct IS 'Deliveries since the last outcome whose worker crashed before it reported that the handler had started.';
         COMMENT ON COLUMN vtq.%1$I.is_suspect IS 'The previous delivery recorded no outcome, so this message may have crashed its worker.';
         COMMENT ON COLUMN vtq.%1$I.max_attempts IS 'Attempt limit, including the first attempt. Null means that the queue''s option applies.';
-        COMMENT ON COLUMN vtq.%1$I.expires_at IS 'The message is not started after this time.';
+        COMMENT ON COLUMN vtq.%1$I.expires_at IS 'The message is not started after this time. It is -infinity for a cancelled message whose handler is still running.';
         COMMENT ON COLUMN vtq.%1$I.policy IS 'Overrides the queue''s backoff and timeout. Usually null.';
-        COMMENT ON COLUMN vtq.%1$I.unique_key IS 'At most one queued message has this key.';
-        COMMENT ON COLUMN vtq.%1$I.unique_until IS 'When the unique key is released: done or started. Null without a key.';
+        COMMENT ON COLUMN vtq.%1$I.unique_key IS 'At most one queued message of a kind holds this key.';
+        COMMENT ON COLUMN vtq.%1$I.unique_kind IS 'The kind to which the unique key belongs. Null if the key applies to every kind.';
+        COMMENT ON COLUMN vtq.%1$I.unique_until IS 'When the unique key is released: done or started. It becomes released when a started job is suspended. Null without a key.';
         COMMENT ON COLUMN vtq.%1$I.unique_for IS 'How long the unique key stays taken after the message succeeds.';
         COMMENT ON COLUMN vtq.%1$I.is_key_free IS 'The unique key was released because the message started and unique_until is started.';
         COMMENT ON COLUMN vtq.%1$I.debounce_until IS 'A send that replaces this message cannot postpone it past this time.';
@@ -186,6 +188,7 @@ BEGIN
             message jsonb NOT NULL,
             batch_id bigint,
             is_awaited boolean,
+            unique_kind text,
             CONSTRAINT %2$I PRIMARY KEY (msg_id)
         )
         WITH (
@@ -217,7 +220,7 @@ AS $$
     SELECT r.relation, i.index, format('CREATE %s %I ON vtq.%I %s;', d.kind, i.index, r.relation, d.definition)
     FROM (VALUES
         ('', 'line', 'INDEX', '(priority, ready_at, msg_id) WHERE priority IS NOT NULL'),
-        ('', 'unique', 'UNIQUE INDEX', '(unique_key) WHERE unique_key IS NOT NULL AND NOT is_key_free'),
+        ('', 'held', 'UNIQUE INDEX', '(unique_key, coalesce(unique_kind, '''')) WHERE unique_key IS NOT NULL AND NOT is_key_free'),
         ('', 'freed', 'INDEX', '(unique_key, msg_id) WHERE is_key_free'),
         ('', 'arrivals', 'INDEX', '(arrives_at, msg_id) WHERE arrives_at IS NOT NULL'),
         ('', 'arriving', 'INDEX', '(lane, arrives_at, msg_id) WHERE arrives_at IS NOT NULL'),
@@ -226,6 +229,7 @@ AS $$
         ('_dlq', 'members', 'INDEX', '(batch_id) WHERE batch_id IS NOT NULL'),
         ('_dlq', 'age', 'INDEX', '(dead_lettered_at, msg_id)'),
         ('_dlq', 'groups', 'INDEX', '(group_key) WHERE group_key IS NOT NULL'),
+        ('_dlq', 'copies', 'INDEX', '(unique_key, msg_id) WHERE unique_until <> ''done'''),
         ('_attempts', 'age', 'INDEX', '(ended_at)')
     ) AS d (suffix, name, kind, definition)
     CROSS JOIN LATERAL (SELECT $1 || d.suffix AS relation) AS r
@@ -382,6 +386,10 @@ BEGIN
             message jsonb NOT NULL,
             superseded_by bigint,
             worker text,
+            unique_kind text,
+            exclusive_key text,
+            max_attempts smallint,
+            policy jsonb,
             CONSTRAINT %2$I PRIMARY KEY (msg_id, archived_at)
         )
         PARTITION BY RANGE (archived_at);

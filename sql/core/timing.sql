@@ -48,7 +48,7 @@ DECLARE
     setting vtq._queue := vtq._setting(vtq._current_name(queue));
 BEGIN
     RETURN QUERY EXECUTE format($sql$
-        SELECT m.msg_id, coalesce(m.lane, CASE WHEN vtq._holds_key(m) THEN 'u:' || m.unique_key END),
+        SELECT m.msg_id, coalesce(m.lane, CASE WHEN vtq._holds_key(m) THEN 'u:' || m.unique_key || coalesce(' of ' || m.unique_kind, '') END),
             m.lane IS NOT NULL, CASE WHEN NOT vtq._is_group(m.lane) THEN $2 ELSE 1 END,
             nullif(vtq._due_since(m), '-infinity'), extract(epoch FROM %s)::float8
         FROM vtq.%I AS m

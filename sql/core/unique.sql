@@ -1,15 +1,17 @@
--- Unique keys. At most one queued message holds each key, and that is the newest copy. Older copies have released the key.
+-- Unique keys. Messages with the same key are copies, unless the key belongs to different kinds: see vtq._kinds_conflict.
+-- At most one queued copy holds the key, and that is the newest one. Older copies have released the key.
 -- When a copy leaves the queue while it still affects others, vtq._taken records it: see sql/per_queue/after_removal.sql.
 
 -- vtq._take_unique: resolves the conflict between a new message and the current holder of its unique key.
 --   queue .. headers   of the new message
 --   delay              how long from now it would be due; null: it has no delay
 --   max_wait           how far a waiting message may be postponed, counted from its first send
+--   unique_kind .. retry_until   of the new message. Each time that is not null replaces that of a waiting message
 --   returns  no row if the key is free · msg_id, outcome skipped or replaced: that message has the key, and nothing is
 --            to be inserted · msg_id, outcome superseded: that message awaited a retry and has released the key; the
 --            caller inserts the new message and then calls vtq._supersede
 --   writes   vtq.<queue>
---   index    _<queue>_unique, _taken_pk
+--   index    _<queue>_held, _taken_pk
 -- A send that only skips locks nothing, unless the message that has the key has expired. A row is changed only if it is
 -- still as it was read. Otherwise the function checks again.
 CREATE OR REPLACE FUNCTION vtq._take_unique(
@@ -19,7 +21,11 @@ CREATE OR REPLACE FUNCTION vtq._take_unique(
     message jsonb,
     headers jsonb,
     delay interval,
-    max_wait interval
+    max_wait interval,
+    unique_kind text DEFAULT NULL,
+    visible_at timestamptz DEFAULT NULL,
+    expires_at timestamptz DEFAULT NULL,
+    retry_until timestamptz DEFAULT NULL
 )
 RETURNS TABLE (msg_id bigint, outcome text)
 LANGUAGE plpgsql
@@ -44,10 +50,11 @@ BEGIN
             SELECT m.msg_id, m.read_ct, m.vt, m.ready_at, m.enqueued_at, m.unique_until, m.debounce_until, m.arrives_at,
                 vtq._is_in_flight(m, $2) AS is_in_flight, vtq._deadline(m) <= $2 AS is_expired,
                 vtq._was_delivered(m) AS was_delivered, vtq._is_head(m) OR m.arrives_at <= $2 AS has_turn,
-                vtq._step_run(m) AS run
+                vtq._step_run(m) AS run, vtq._is_held_back(m) AS is_held_back
             FROM vtq.%1$I AS m
-            WHERE m.unique_key = $1 AND vtq._holds_key(m)
-        $sql$, queue) INTO holder USING unique_key, at;
+            WHERE m.unique_key = $1 AND vtq._holds_key(m) AND vtq._kinds_conflict(m.unique_kind, $3)
+            LIMIT 1
+        $sql$, queue) INTO holder USING unique_key, at, unique_kind;
         msg_id := holder.msg_id;
         -- A job that has been suspended is half done, so it keeps its key and its payload as if it were in flight.
         IF (on_conflict = 'replace' OR holder.unique_until = 'started') AND NOT holder.is_in_flight AND holder.is_expired IS NOT TRUE THEN
@@ -63,7 +70,8 @@ BEGIN
         IF is_available THEN
             -- An older copy may have succeeded while the holder was queued, and reserved the key.
             SELECT max(t.msg_id) INTO reserver FROM vtq._taken AS t
-            WHERE vtq._reserves_key(t, _take_unique.queue, _take_unique.unique_key, at);
+            WHERE vtq._reserves_key(t, _take_unique.queue, _take_unique.unique_key, at)
+                AND vtq._kinds_conflict(t.unique_kind, _take_unique.unique_kind);
         END IF;
         IF is_available AND reserver IS NOT NULL THEN
             msg_id := reserver;
@@ -82,8 +90,11 @@ BEGIN
             CONTINUE WHEN outcome IS NULL;
         ELSIF on_conflict = 'replace' AND NOT holder.is_in_flight THEN
             outcome := 'replaced';
-            due := least(at + delay, coalesce(holder.debounce_until, holder.enqueued_at + max_wait));
-            due := CASE WHEN due > at THEN due ELSE least(holder.ready_at, at) END;
+            due := coalesce(at + delay, visible_at, CASE WHEN holder.is_held_back THEN at END);
+            IF due IS NOT NULL THEN
+                due := least(due, coalesce(holder.debounce_until, holder.enqueued_at + max_wait));
+                due := CASE WHEN due > at THEN due ELSE least(holder.ready_at, at) END;
+            END IF;
             -- A message in a lane is due when its turn comes. A delay can postpone it only before it is admitted.
             EXECUTE format($sql$
                 UPDATE vtq.%1$I AS m
@@ -91,19 +102,20 @@ BEGIN
                     ready_at = CASE WHEN NOT vtq._awaits_turn(m) THEN coalesce($6, m.ready_at) ELSE m.ready_at END,
                     vt = CASE WHEN NOT vtq._awaits_turn(m) THEN coalesce($6, m.vt) ELSE m.vt END,
                     arrives_at = CASE WHEN m.arrives_at IS NOT NULL THEN coalesce($6, m.arrives_at) END,
-                    debounce_until = coalesce(m.debounce_until, m.enqueued_at + $7)
+                    debounce_until = coalesce(m.debounce_until, m.enqueued_at + $7),
+                    expires_at = coalesce($9, m.expires_at), retry_until = coalesce($10, m.retry_until),
+                    started_read_ct = -(EXISTS (SELECT FROM vtq.%1$I AS o WHERE o.unique_key = m.unique_key AND o.is_key_free))::integer
                 WHERE m.msg_id = $1 AND m.read_ct = $2 AND m.vt = $3 AND NOT m.is_key_free AND m.arrives_at IS NOT DISTINCT FROM $8
-            $sql$, queue) USING msg_id, holder.read_ct, holder.vt, message, headers,
-                CASE WHEN delay IS NOT NULL THEN due END, max_wait, holder.arrives_at;
+            $sql$, queue) USING msg_id, holder.read_ct, holder.vt, message, headers, due, max_wait, holder.arrives_at, expires_at, retry_until;
         ELSE
             EXIT;
         END IF;
         GET DIAGNOSTICS changed_ct = ROW_COUNT;
         IF changed_ct > 0 THEN
-            IF outcome = 'replaced' AND delay IS NOT NULL AND due > at AND holder.has_turn THEN
+            IF outcome = 'replaced' AND due > at AND holder.has_turn THEN
                 PERFORM vtq._give_up_turn(queue, ARRAY[msg_id]);
             END IF;
-            IF outcome = 'replaced' AND delay IS NOT NULL AND due < coalesce(holder.arrives_at, nullif(holder.ready_at, 'infinity')) THEN
+            IF outcome = 'replaced' AND due < coalesce(holder.arrives_at, nullif(holder.ready_at, 'infinity')) THEN
                 -- Workers have set their timers to the later time.
                 PERFORM vtq._notify(queue);
                 PERFORM vtq._lower_arrival_floor(queue, due) WHERE holder.arrives_at IS NOT NULL;
@@ -116,6 +128,13 @@ BEGIN
     RETURN NEXT;
 END;
 $$;
+
+-- vtq._kindless_index: the unique index of releases before 0.8.0, if the upgrade has not dropped it yet.
+-- Until then, the queue cannot store one key for several kinds.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._kindless_index(queue text)
+RETURNS regclass LANGUAGE sql STABLE PARALLEL SAFE
+AS $$ SELECT to_regclass('vtq.' || quote_ident('_' || queue || '_unique')) $$;
 
 -- vtq._keeps_key: a short test that accepts most holders of a key for which vtq._take_unique skips a send, and no other.
 --   m        the holder. The send's on_conflict is skip
@@ -135,7 +154,7 @@ AS $$ SELECT t.queue = queue AND t.unique_key = unique_key AND t.until > at $$;
 --   msg_id   the message, locked by the caller; its lease has ended and its key is free
 --   returns  'superseded' if a newer copy supersedes it; otherwise null
 --   writes   vtq.<queue>, vtq.<queue>_archive, vtq.<queue>_attempts
---   index    primary key, _<queue>_unique
+--   index    primary key, _<queue>_held
 --   raises   40001
 CREATE OR REPLACE FUNCTION vtq._retake_key(queue text, msg_id bigint)
 RETURNS text
@@ -167,7 +186,7 @@ $$;
 --   msg_ids  messages locked by the caller, whose keys are free
 --   returns  whether they all hold their keys now. Otherwise nothing has changed
 --   writes   vtq.<queue>
---   index    primary key, _<queue>_unique
+--   index    primary key, _<queue>_held
 --   raises   40001 if a transaction that this one cannot see has taken a key
 -- If an open transaction has sent one of the keys, this waits for it: a newer copy exists only if that transaction commits.
 CREATE OR REPLACE FUNCTION vtq._try_retake_keys(queue text, msg_ids bigint[])
@@ -207,9 +226,9 @@ $$;
 
 -- vtq._retake_keys: vtq._retake_key for a batch, in one subtransaction unless a sender takes a key concurrently.
 --   queue    queue name
---   msg_ids  messages locked by the caller. Those that are leased or still have their key are ignored
+--   msg_ids  messages locked by the caller. Those that are leased, still have their key or have left it are ignored
 --   returns  the msg_ids of those that were superseded
---   index    primary key, _<queue>_unique
+--   index    primary key, _<queue>_held
 CREATE OR REPLACE FUNCTION vtq._retake_keys(queue text, msg_ids bigint[])
 RETURNS bigint[]
 LANGUAGE plpgsql
@@ -224,7 +243,7 @@ BEGIN
         SELECT array_agg(f.msg_id) FILTER (WHERE NOT f.is_superseded) AS newest, array_agg(f.msg_id) FILTER (WHERE f.is_superseded) AS others
         FROM (
             SELECT m.msg_id, vtq._is_superseded(m, $2) AS is_superseded FROM vtq.%I AS m
-            WHERE m.msg_id = ANY ($1) AND m.is_key_free AND NOT vtq._is_leased(m)
+            WHERE m.msg_id = ANY ($1) AND m.is_key_free AND NOT vtq._is_leased(m) AND NOT vtq._has_left_key(m)
             OFFSET 0
         ) AS f
     $sql$, queue) INTO freed USING msg_ids, queue;
@@ -260,11 +279,11 @@ BEGIN
             DELETE FROM vtq.%1$I AS m
             WHERE m.msg_id = $1
             RETURNING m.msg_id, m.enqueued_at, m.last_read_at, m.read_ct, m.refunded_ct, m.priority, m.unique_key,
-                m.group_key, m.headers, m.message, vtq._removal_of(m) AS removal
+                m.unique_kind, m.group_key, m.exclusive_key, m.max_attempts, m.policy, m.headers, m.message, vtq._removal_of(m) AS removal
         ),
         archived AS (%2$s)
         SELECT r.read_ct, r.removal FROM removed AS r
-    $sql$, queue, vtq._archive_insert(queue, '$2', superseded_by => '$3')) INTO gone USING msg_id, at, newer;
+    $sql$, queue, vtq._archive_insert_v2(queue, '$2', superseded_by => '$3')) INTO gone USING msg_id, at, newer;
     IF vtq._has_effects(gone.removal) THEN
         PERFORM vtq._after_removal(queue, ARRAY[gone.removal], 'superseded');
     END IF;
@@ -281,10 +300,11 @@ $$;
 
 -- vtq._superseder: the newer copy that supersedes a message, so that the message must not run again.
 --   queue .. unique_key   of a message that does not hold its key
+--   unique_kind   that of the message, if it is not queued
 --   returns  the msg_id of a newer copy that is queued, has succeeded or was moved; null if there is none
---   index    _<queue>_unique, _<queue>_freed, _taken_pk
+--   index    _<queue>_held, _<queue>_freed, _taken_pk
 -- An ack removes a queued copy and may record its key in vtq._taken, so one statement checks both tables.
-CREATE OR REPLACE FUNCTION vtq._superseder(queue text, msg_id bigint, unique_key text)
+CREATE OR REPLACE FUNCTION vtq._superseder(queue text, msg_id bigint, unique_key text, unique_kind text DEFAULT NULL)
 RETURNS bigint
 LANGUAGE plpgsql
 STABLE
@@ -299,14 +319,18 @@ BEGIN
     EXECUTE format($sql$
         SELECT max(n.msg_id)
         FROM (
-            SELECT w.msg_id FROM vtq.%1$I AS w
+            SELECT w.msg_id, w.unique_kind FROM vtq.%1$I AS w
             WHERE w.unique_key = $1 AND vtq._holds_key(w) AND w.msg_id > $2
             UNION ALL
-            SELECT f.msg_id FROM vtq.%1$I AS f WHERE f.unique_key = $1 AND f.is_key_free AND f.msg_id > $2
+            SELECT f.msg_id, f.unique_kind FROM vtq.%1$I AS f WHERE f.unique_key = $1 AND f.is_key_free AND f.msg_id > $2
             UNION ALL
-            SELECT t.msg_id FROM vtq._taken AS t WHERE t.queue = $3 AND t.unique_key = $1 AND t.msg_id > $2 AND t.is_final
+            SELECT t.msg_id, t.unique_kind FROM vtq._taken AS t WHERE t.queue = $3 AND t.unique_key = $1 AND t.msg_id > $2 AND t.is_final
         ) AS n
-    $sql$, queue) INTO newer USING unique_key, msg_id, queue;
+        WHERE coalesce(
+            (SELECT vtq._kinds_conflict(n.unique_kind, m.unique_kind) AND NOT vtq._has_left_key(m) FROM vtq.%1$I AS m WHERE m.msg_id = $2),
+            vtq._kinds_conflict(n.unique_kind, $4)
+        )
+    $sql$, queue) INTO newer USING unique_key, msg_id, queue, unique_kind;
     RETURN newer;
 END;
 $$;
@@ -336,14 +360,14 @@ AS $$
 $$;
 
 -- vtq._key_conflict: the message that keeps a stored message with a unique key from entering a queue.
---   queue, unique_key   the key
+--   queue, unique_key, unique_kind   the key
 --   origin   as in vtq._enqueue
 --   own_id   the message's ID in this queue; null if it has none yet
 --   returns  that message's msg_id; null if there is none
---   index    _<queue>_unique, _<queue>_freed, _taken_pk
+--   index    _<queue>_held, _<queue>_freed, _taken_pk
 -- A restored message yields to newer copies, even completed ones, and to the key's holder. Any other message yields to
 -- every queued copy, because its payload may be older than theirs whatever the IDs say. All yield to a reserved key.
-CREATE OR REPLACE FUNCTION vtq._key_conflict(queue text, unique_key text, origin text, own_id bigint)
+CREATE OR REPLACE FUNCTION vtq._key_conflict(queue text, unique_key text, origin text, own_id bigint, unique_kind text DEFAULT NULL)
 RETURNS bigint
 LANGUAGE plpgsql
 STABLE
@@ -356,26 +380,35 @@ DECLARE
     recorded record;
 BEGIN
     EXECUTE format($sql$
-        SELECT (SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)) AS holder,
-            (SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.unique_key = $1 AND m.is_key_free LIMIT 1) AS released
-    $sql$, queue) INTO queued USING unique_key;
+        SELECT (
+            SELECT m.msg_id FROM vtq.%1$I AS m
+            WHERE m.unique_key = $1 AND vtq._holds_key(m) AND vtq._kinds_conflict(m.unique_kind, $2) AND m.msg_id IS DISTINCT FROM $3
+            LIMIT 1
+        ) AS holder, (
+            SELECT m.msg_id FROM vtq.%1$I AS m
+            WHERE m.unique_key = $1 AND m.is_key_free AND vtq._kinds_conflict(m.unique_kind, $2) AND m.msg_id IS DISTINCT FROM $3
+            LIMIT 1
+        ) AS released
+    $sql$, queue) INTO queued USING unique_key, unique_kind, own_id;
     SELECT max(t.msg_id) FILTER (WHERE t.until > clock_timestamp()) AS reserver, bool_or(t.is_final) AS has_final INTO recorded
-    FROM vtq._taken AS t WHERE t.queue = _key_conflict.queue AND t.unique_key = _key_conflict.unique_key;
-    RETURN coalesce(nullif(queued.holder, own_id), recorded.reserver, CASE
+    FROM vtq._taken AS t
+    WHERE t.queue = _key_conflict.queue AND t.unique_key = _key_conflict.unique_key
+        AND vtq._kinds_conflict(t.unique_kind, _key_conflict.unique_kind);
+    RETURN coalesce(queued.holder, recorded.reserver, CASE
         WHEN origin <> 'restored' THEN queued.released
-        WHEN queued.released IS NOT NULL OR recorded.has_final THEN vtq._superseder(queue, own_id, unique_key)
+        WHEN queued.released IS NOT NULL OR recorded.has_final THEN vtq._superseder(queue, own_id, unique_key, unique_kind)
     END);
 END;
 $$;
 
 -- vtq._check_reentered_keys: checks stored messages for conflicts again, now that they hold their unique keys.
 --   queue, origin   as in vtq._enqueue
---   keys, msg_ids   of the messages, paired by position; nulls are ignored
+--   keys, msg_ids, kinds   of the messages, paired by position; nulls are ignored
 --   writes   vtq._taken
 --   raises   unique_violation if a copy was sent and started since the caller's check; 40001
--- A redrive resets the history of a key. The operator has asked for the dead letter to run, so copies that succeeded
--- earlier no longer supersede it.
-CREATE OR REPLACE FUNCTION vtq._check_reentered_keys(queue text, keys text[], msg_ids bigint[], origin text)
+-- A redrive resets the history of a key. The operator has asked for the dead letter to run, so newer copies that
+-- have succeeded no longer supersede it.
+CREATE OR REPLACE FUNCTION vtq._check_reentered_keys(queue text, keys text[], msg_ids bigint[], origin text, kinds text[] DEFAULT NULL)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
@@ -391,19 +424,22 @@ BEGIN
     END IF;
     -- Only a key with a copy that has released it, or with a record, can have a conflict.
     EXECUTE format($sql$
-        SELECT bool_or(vtq._key_conflict($3, e.key, $4, e.msg_id) IS NOT NULL)
-        FROM unnest($1, $2) AS e (key, msg_id)
+        SELECT bool_or(vtq._key_conflict($3, e.key, $4, e.msg_id, e.kind) IS NOT NULL)
+        FROM unnest($1, $2, $5) AS e (key, msg_id, kind)
         WHERE e.msg_id IS NOT NULL AND (
             (SELECT true FROM vtq.%I AS m WHERE m.unique_key = e.key AND m.is_key_free LIMIT 1)
             OR (SELECT true FROM vtq._taken AS t WHERE t.queue = $3 AND t.unique_key = e.key AND t.is_final LIMIT 1)
         )
-    $sql$, queue) INTO has_conflict USING keys, msg_ids, queue, origin;
+    $sql$, queue) INTO has_conflict USING keys, msg_ids, queue, origin, kinds;
     IF has_conflict THEN
         RAISE unique_violation USING MESSAGE = format('a unique_key of queue "%s" was taken concurrently', queue);
     ELSIF origin = 'redriven' AND EXISTS (
         SELECT FROM vtq._taken AS t WHERE t.queue = _check_reentered_keys.queue AND t.unique_key = ANY (keys) AND t.is_final
     ) THEN
-        UPDATE vtq._taken AS t SET is_final = false WHERE t.queue = _check_reentered_keys.queue AND t.unique_key = ANY (keys);
+        UPDATE vtq._taken AS t SET is_final = false
+        FROM unnest(keys, msg_ids, kinds) AS e (key, msg_id, kind)
+        WHERE t.queue = _check_reentered_keys.queue AND t.unique_key = ANY (keys) AND t.unique_key = e.key AND t.msg_id > e.msg_id
+            AND vtq._kinds_conflict(t.unique_kind, e.kind);
     END IF;
 END;
 $$;

@@ -60,11 +60,11 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     SELECT format($sql$%1$s
-                AND ($1 -> 'exclusive_key' IS NULL OR m.exclusive_key = $1 ->> 'exclusive_key')
+                AND NOT vtq._is_cancelled(m)
                 AND ($1 -> 'batch_id' IS NULL OR m.batch_id = ($1 -> 'batch_id')::bigint)
                 AND ($1 -> 'is_due' IS NULL OR ($1 -> 'is_due')::boolean <> coalesce(vtq._due_at(m) > $2, false))
-                -- All these states imply a time in the future, which is cheaper to test than the state.
-                AND (NOT coalesce($4 <@ '{in_flight,delayed,retrying,waiting}', false) OR m.vt > $2 OR m.ready_at > $2)
+                -- Nearly all messages in these states have a time in the future, which is cheaper to test than the state.
+                AND (NOT coalesce($4 <@ '{in_flight,delayed,retrying,waiting}', false) OR m.vt > $2 OR m.ready_at > $2 OR vtq._follows_copy(m))
                 AND ($4 IS DISTINCT FROM '{in_flight}' OR m.ready_at <= $2)
                 -- So are the rules of these three, which do not depend on the message's lane.
                 AND (
@@ -99,7 +99,7 @@ BEGIN
             WHEN reason IN ('suspended', 'unknown_kind') THEN 'm.read_ct > 0 AND vtq._due_at(m) > $2'
             WHEN reason = 'retrying' THEN 'vtq._attempt(m) > 0'
             WHEN reason = 'delayed' THEN 'vtq._due_at(m) > $2'
-            WHEN reason = 'key' THEN 'vtq._awaits_turn(m)'
+            WHEN reason = 'key' THEN 'vtq._awaits_turn(m) OR vtq._follows_copy(m)'
             WHEN reason = 'key_rate' AND setting.key_rate_limit IS NULL THEN 'false'
             WHEN reason = 'key_rate' THEN format(
                 'm.lane IS NOT NULL AND (
@@ -122,7 +122,7 @@ $$;
 
 -- vtq._archived_condition: the SQL condition that selects the archived messages that match a filter.
 --   queue    queue name
---   returns  SQL about a row m of the archive. The archive has no exclusive_key
+--   returns  SQL about a row m of the archive.
 CREATE OR REPLACE FUNCTION vtq._archived_condition(queue text)
 RETURNS text
 LANGUAGE sql
@@ -130,7 +130,7 @@ IMMUTABLE
 SET search_path = pg_catalog
 AS $$
     SELECT format($sql$%1$s
-                AND NOT $1 ?| '{exclusive_key,wait_reason,step}' AND ($1 -> 'is_due' = 'false') IS NOT TRUE
+                AND NOT $1 ?| '{wait_reason,step}' AND ($1 -> 'is_due' = 'false') IS NOT TRUE
                 AND ($1 -> 'batch_id' IS NULL OR m.headers -> 'vtq_batch_id' = $1 -> 'batch_id')
                 AND CASE WHEN m.superseded_by IS NULL THEN 'done' ELSE 'superseded' END = ANY ($4)
                 AND (NOT $1 ?| '{error_class,error_code,error_contains}' OR %2$s)
@@ -151,6 +151,7 @@ AS $$
                 AND ($1 -> 'min_attempts' IS NULL OR vtq._attempt(m) >= ($1 ->> 'min_attempts')::numeric)
                 AND ($1 -> 'unique_key' IS NULL OR m.unique_key = $1 ->> 'unique_key')
                 AND ($1 -> 'group_key' IS NULL OR m.group_key = $1 ->> 'group_key')
+                AND ($1 -> 'exclusive_key' IS NULL OR m.exclusive_key = $1 ->> 'exclusive_key')
                 AND ($1 -> 'headers' IS NULL OR m.headers @> ($1 -> 'headers'))
                 AND ($1 -> 'message' IS NULL OR m.message @> ($1 -> 'message'))
                 AND ($5 IS NULL OR m.msg_id = ANY ($5))$sql$

@@ -59,6 +59,8 @@ BEGIN
                 CASE WHEN vtq._awaits_turn(r) THEN r.vt ELSE greatest(r.ready_at, r.vt) END AS visible_at,
                 greatest(r.ready_at, nullif(r.vt, 'infinity')) AS next_at,
                 vtq._delivery_state(r) AS delivery_state, vtq._worker_no(r) AS worker_no, vtq._is_interrupted(r) AS is_interrupted,
+                vtq._is_cancelled(r) AS is_cancelled,
+                CASE WHEN vtq._follows_copy(r) THEN vtq._unfinished_copy(%1$L, r.msg_id) END AS older_copy,
                 vtq._explain_steps(%1$L, r.msg_id, vtq._step_run(r), CASE WHEN vtq._is_suspended(r, %1$L, $3) THEN r.read_ct END) AS steps,
                 vtq._state(r, %1$L, $2, $3, CASE WHEN vtq._awaits_turn(r) THEN vtq._next_ids(%1$L, ARRAY[r.lane], $3) END) AS state
             FROM vtq.%1$I AS r
@@ -129,6 +131,7 @@ BEGIN
         'state', m.state,
         'wait_reason', wait_reason,
         'why', CASE
+            WHEN m.is_cancelled THEN 'cancelled; it keeps its group or exclusive key until its handler has stopped, or its lease expires'
             WHEN limited_by IS NOT NULL THEN limited_by
             WHEN isolation = 'only_suspect' THEN 'two leases in a row have expired, so it waits for a worker without another suspect'
             WHEN isolation = 'worker' THEN 'its last lease expired, and it may have crashed a worker, so it waits for one that can run it alone'
@@ -137,6 +140,10 @@ BEGIN
                 'its last worker had no handler for the kind; the next delivery is due at %s, in %s',
                 vtq._iso(m.due_at), vtq._span(m.due_at - at)
             )
+            WHEN m.state = 'waiting' AND m.older_copy IS NOT NULL
+                THEN format('waits for message %s, which has the same unique key and has not ended', m.older_copy)
+            WHEN m.state = 'waiting' AND NOT m.awaits_turn
+                THEN format('has waited for a message with the same unique key, and is due at %s', vtq._iso(m.due_at))
             WHEN m.state = 'waiting' THEN vtq._waits_for(queue, setting, msg_id, m.lane, m.due_at, at)
             WHEN m.state = 'superseded'
                 THEN format('superseded by message %s; the next sweep will archive it', vtq._superseder(queue, msg_id, m.unique_key))

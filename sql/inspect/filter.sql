@@ -117,7 +117,7 @@ $$;
 --   filter   as given to vtq.find, checked
 --   states, at   of vtq._filter
 --   returns  ids that include all matching queued messages; null if the filter is not selective enough
---   index    _<queue>_unique, _<queue>_freed, _<queue>_lanes, _<queue>_arriving, _<queue>_line
+--   index    _<queue>_held, _<queue>_freed, _<queue>_lanes, _<queue>_arriving, _<queue>_line
 -- This quickly finds five retrying messages among a million ready ones. Without candidates the table is read in the
 -- order of msg_id, and that scan ends early only if many messages match.
 CREATE OR REPLACE FUNCTION vtq._candidate_ids(queue text, filter jsonb, states text[], at timestamptz)

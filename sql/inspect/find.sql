@@ -74,7 +74,7 @@ BEGIN
         branches := branches || format($sql$(
             SELECT m.msg_id, CASE WHEN m.superseded_by IS NULL THEN 'done' ELSE 'superseded' END AS state, m.enqueued_at,
                 NULL::timestamptz AS vt, m.archived_at, vtq._attempt(m) AS attempts, m.read_ct, m.priority,
-                m.unique_key, m.group_key, NULL::text AS exclusive_key, m.headers, m.message, NULL::text AS lane
+                m.unique_key, m.group_key, m.exclusive_key, m.headers, m.message, NULL::text AS lane
             FROM vtq.%1$I AS m
             WHERE %2$s AND m.msg_id < $8
             ORDER BY m.msg_id DESC

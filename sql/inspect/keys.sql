@@ -9,7 +9,7 @@
 --            state, as in vtq.find; dead: a dead letter that pauses its group; done: it succeeded and keeps its unique key ·
 --            since: when it was last delivered, otherwise when it was due; null for dead and done · waiting: the waiting
 --            messages, up to 10000. Messages never wait for a unique key: see vtq.send
---   index    _<queue>_lanes, _<queue>_arriving, _<queue>_unique, _taken_pk
+--   index    _<queue>_lanes, _<queue>_arriving, _<queue>_held, _taken_pk
 --   raises   VT001, 22023
 -- In a large queue, a sample identifies the keys with the longest backlogs, and only those are counted. So a million
 -- messages cost no more than a few thousand.

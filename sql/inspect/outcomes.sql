@@ -126,7 +126,7 @@ BEGIN
         LEFT JOIN LATERAL (
             -- The current attempt has not failed yet.
             SELECT vtq._is_in_flight(m, $2) AS is_running, vtq._attempt(m) - vtq._is_in_flight(m, $2)::integer AS failed_ct, m.refunded_ct
-            FROM vtq.%1$I AS m WHERE m.msg_id = w.msg_id
+            FROM vtq.%1$I AS m WHERE m.msg_id = w.msg_id AND NOT vtq._is_cancelled(m)
         ) AS l ON true
         LEFT JOIN LATERAL (
             SELECT d.refunded_ct FROM vtq.%2$I AS d WHERE d.msg_id = w.msg_id

@@ -56,14 +56,13 @@ BEGIN
             UNION ALL
             -- A read puts the messages that it promotes behind all others.
             SELECT n.msg_id, n.due_at, $2, (SELECT m.priority FROM vtq.%1$I AS m WHERE m.msg_id = n.msg_id)
-            FROM vtq._next_in_lanes(%1$L, $7, $8, $2) AS n
+            FROM vtq._next_in_lanes(%1$L, $6, $7, $2) AS n
             WHERE n.state = 'ready'
         ),
-        -- The order of vtq.read: first the aged messages, beginning with the priority that has the oldest one, then all
-        -- others by priority.
+        -- The order of most reads. The others begin with the aged messages.
         next AS (
-            SELECT r.msg_id, r.ready_at, row_number() OVER (ORDER BY r.aged_since, array_position($1, r.priority), r.turn, r.msg_id) AS n
-            FROM (SELECT a.*, CASE WHEN a.turn <= $6 THEN min(a.turn) OVER (PARTITION BY a.priority) END AS aged_since FROM ready AS a) AS r
+            SELECT r.msg_id, r.ready_at, row_number() OVER (ORDER BY array_position($1, r.priority), r.turn, r.msg_id) AS n
+            FROM ready AS r
             ORDER BY n
             LIMIT $4
         )
@@ -74,9 +73,7 @@ BEGIN
         JOIN vtq.%1$I AS m ON m.msg_id = n.msg_id
         ORDER BY n.n
     $sql$, queue)
-    USING setting.priorities, at, setting.max_attempts::integer, qty, setting.timeout,
-        CASE WHEN cardinality(setting.priorities) > 1 THEN at - setting.aging END, setting,
-        arrivals.lanes;
+    USING setting.priorities, at, setting.max_attempts::integer, qty, setting.timeout, setting, arrivals.lanes;
 END;
 $$;
 

@@ -25,7 +25,7 @@ BEGIN
             SELECT d.unique_key, d.group_key, d.exclusive_key, d.headers, d.message FROM vtq.%I AS d WHERE d.msg_id = i.msg_id
             UNION ALL
             (
-                SELECT a.unique_key, a.group_key, NULL, a.headers, a.message FROM vtq.%I AS a WHERE a.msg_id = i.msg_id
+                SELECT a.unique_key, a.group_key, a.exclusive_key, a.headers, a.message FROM vtq.%I AS a WHERE a.msg_id = i.msg_id
                 ORDER BY a.archived_at DESC LIMIT 1
             )
             UNION ALL

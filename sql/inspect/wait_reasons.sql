@@ -4,7 +4,7 @@
 --   delayed         it is not due yet
 --   retrying        its next attempt is not due yet
 --   unknown_kind    it is not due yet, because its last worker had no handler for its kind
---   key             it is due, and waits for its turn in a group or for an exclusive key
+--   key             it is due, and waits for its turn in a group, for an exclusive key, or for an older copy of its unique key
 --   key_rate        it is the next of its key, and the queue's key_rate holds it back
 --   paused, max_in_flight, rate, breaker_open   it is ready, and this holds back its whole queue
 --   worker          it is ready, and waits for a free worker
@@ -142,7 +142,7 @@ AS $$
     SELECT format($sql$CASE
         WHEN m.read_ct > 0 AND vtq._due_at(m) > $2 AND EXISTS %4$s THEN 'suspended'
         WHEN m.refunded_ct > 0 AND vtq._due_at(m) > $2 AND %7$s THEN 'unknown_kind'
-        WHEN vtq._awaits_turn(m) AND vtq._due_at(m) > $2
+        WHEN vtq._awaits_turn(m) AND vtq._due_at(m) > $2 AND NOT vtq._is_held_back(m)
             THEN CASE vtq._attempt(m) WHEN 0 THEN 'delayed' ELSE 'retrying' END
         ELSE CASE vtq._state(m, %1$L, %2$s, $2, %3$s)
             WHEN 'in_flight' THEN NULL

@@ -59,14 +59,15 @@ BEGIN
                 DELETE FROM vtq."QUEUE" AS m
                 WHERE m.msg_id = ANY (first_deliveries) AND vtq._is_plain_delivery(m, reader, called_at)
                 RETURNING m.msg_id, m.enqueued_at, m.last_read_at, m.read_ct, m.refunded_ct, m.priority, m.headers, m.message,
-                    m.batch_id
+                    m.batch_id, m.max_attempts, m.policy
             ),
             archived AS (
                 INSERT INTO vtq."QUEUE_archive" (
-                    msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, headers, message, worker
+                    msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, headers, message, worker,
+                    max_attempts, policy
                 )
                 SELECT r.msg_id, called_at, r.enqueued_at, r.last_read_at, r.read_ct, r.refunded_ct, r.priority, r.headers,
-                    coalesce(r.message, 'null'), worker_name
+                    coalesce(r.message, 'null'), worker_name, r.max_attempts, r.policy
                 FROM removed AS r
             )
             SELECT array_agg(r.msg_id), array_agg(r.batch_id) FILTER (WHERE r.batch_id IS NOT NULL)
@@ -101,15 +102,16 @@ BEGIN
                 DELETE FROM vtq."QUEUE" AS m
                 WHERE vtq._is_among_leases(m, lease.msg_ids, lease.read_cts, reader)
                 RETURNING m.msg_id, m.read_ct, m.vt <= called_at OR m.is_suspect AS is_late, vtq._removal_of(m) AS removal,
-                    m.enqueued_at, m.last_read_at, m.refunded_ct, m.priority, m.unique_key, m.group_key, m.headers, m.message
+                    m.enqueued_at, m.last_read_at, m.refunded_ct, m.priority, m.unique_key, m.group_key, m.headers, m.message,
+                    m.unique_kind, m.exclusive_key, m.max_attempts, m.policy
             ),
             archived AS (
                 INSERT INTO vtq."QUEUE_archive" (
                     msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, unique_key, group_key,
-                    headers, message, worker
+                    headers, message, worker, unique_kind, exclusive_key, max_attempts, policy
                 )
                 SELECT r.msg_id, called_at, r.enqueued_at, r.last_read_at, r.read_ct, r.refunded_ct, r.priority, r.unique_key,
-                    r.group_key, r.headers, coalesce(r.message, 'null'), worker_name
+                    r.group_key, r.headers, coalesce(r.message, 'null'), worker_name, r.unique_kind, r.exclusive_key, r.max_attempts, r.policy
                 FROM removed AS r
             )
             SELECT array_agg(r.msg_id) AS msg_ids, array_agg(r.removal) FILTER (WHERE (r.removal).msg_id IS NOT NULL) AS removals,
@@ -132,9 +134,10 @@ BEGIN
         settled_ids := settled_ids || done.msg_ids;
     END IF;
 
-    -- 3. Messages that a sweep has dead-lettered while they were running.
+    -- 3. Messages that a sweep has dead-lettered, or that were cancelled, while they were running.
     IF cardinality(settled_ids) IS DISTINCT FROM cardinality(msg_ids) THEN
         settled_ids := settled_ids || vtq._ack_dead_letter('QUEUE', msg_ids, read_cts);
+        PERFORM vtq._free_slots('QUEUE', msg_ids, read_cts);
     END IF;
 
     IF setting.max_in_flight IS NOT NULL AND settled_ids IS NOT NULL THEN

@@ -1,7 +1,7 @@
 -- vtq."_QUEUE.after_removal": the work of vtq._after_removal, for messages with keys, members of batches and awaited messages.
 --   removed, reason   as in vtq._after_removal
 --   writes   vtq._taken, vtq._batch_count, vtq."QUEUE"; wakes sleeping workers if a lane continues
---   index    _QUEUE_freed, _taken_pk
+--   index    _QUEUE_freed, _QUEUE_held, _QUEUE_dlq_copies, _taken_pk
 CREATE FUNCTION vtq."_QUEUE.after_removal"(removed vtq._removal[], reason text)
 RETURNS void
 LANGUAGE plpgsql
@@ -15,7 +15,10 @@ DECLARE
     r vtq._removal;
     has_unique_keys boolean := false;
     has_unique_for boolean := false;
+    has_free_keys boolean := false;
+    is_success boolean;
     is_recorded boolean;
+    following_ids bigint[];
     may_miss_copy boolean;
     final vtq._removal[];
     head_lanes text[];
@@ -32,6 +35,7 @@ BEGIN
         IF r.unique_key IS NOT NULL THEN
             has_unique_keys := true;
             has_unique_for := has_unique_for OR r.unique_for IS NOT NULL;
+            has_free_keys := has_free_keys OR r.is_key_free;
         END IF;
         IF r.batch_id IS NOT NULL THEN
             batch_ids := batch_ids || r.batch_id;
@@ -54,7 +58,8 @@ BEGIN
     -- queued or saved for undo. It can change from one to the other, so one statement looks for both.
     -- A role whose privileges were granted by hand may lack those on vtq._taken, which only unique_for requires.
     IF has_unique_keys THEN
-        is_recorded := reason IN ('done', 'moved') AND (has_unique_for OR has_table_privilege('vtq._taken'::regclass, 'SELECT'));
+        is_success := reason IN ('done', 'moved') AND (has_unique_for OR has_table_privilege('vtq._taken'::regclass, 'SELECT'));
+        is_recorded := is_success;
         -- A REPEATABLE READ transaction does not see an older copy that was sent after it began, so it assumes that there is one.
         may_miss_copy := is_recorded AND NOT vtq._sees_all()
             AND has_table_privilege('vtq._taken'::regclass, 'INSERT') AND has_table_privilege('vtq._taken'::regclass, 'UPDATE');
@@ -80,9 +85,24 @@ BEGIN
             )
         );
     END IF;
+    -- A bulk retry skips the older dead letters. They are checked last, because a queued copy may just have become one.
+    -- An index that has only its first page has never had an entry.
+    IF is_success AND pg_relation_size(to_regclass('vtq."_QUEUE_dlq_copies"'), 'main') > current_setting('block_size')::bigint THEN
+        IF has_table_privilege(to_regclass('vtq."QUEUE_dlq"'), 'SELECT') AND has_table_privilege('vtq._taken'::regclass, 'INSERT') THEN
+            final := ARRAY(
+                SELECT f FROM unnest(final) AS f
+                UNION
+                SELECT n FROM unnest(removed) AS n
+                WHERE EXISTS (
+                    SELECT FROM vtq."QUEUE_dlq" AS d WHERE d.unique_key = n.unique_key AND d.unique_until <> 'done' AND d.msg_id < n.msg_id
+                    OFFSET 0
+                )
+            );
+        END IF;
+    END IF;
     IF final <> '{}' THEN
-        INSERT INTO vtq._taken AS t (queue, unique_key, msg_id, until)
-        SELECT 'QUEUE', n.unique_key, n.msg_id, clock_timestamp() + CASE reason WHEN 'done' THEN coalesce(n.unique_for, '0') ELSE '0' END
+        INSERT INTO vtq._taken AS t (queue, unique_key, unique_kind, msg_id, until)
+        SELECT 'QUEUE', n.unique_key, n.unique_kind, n.msg_id, clock_timestamp() + CASE reason WHEN 'done' THEN coalesce(n.unique_for, '0') ELSE '0' END
         FROM unnest(final) AS n
         ON CONFLICT ON CONSTRAINT _taken_pk DO UPDATE SET until = excluded.until, is_final = true;
         -- A REPEATABLE READ transaction may not see this record. Rewriting the older copies makes it fail with 40001 instead
@@ -99,7 +119,18 @@ BEGIN
         ));
     END IF;
 
-    -- 2. Let the lanes continue.
+    -- 2. Let the replacements and the lanes continue.
+    IF has_free_keys AND reason <> 'postponed' THEN
+        SELECT array_agg(f.msg_id) INTO following_ids
+        FROM unnest(removed) AS n
+        CROSS JOIN LATERAL (
+            SELECT m.msg_id FROM vtq."QUEUE" AS m WHERE m.unique_key = n.unique_key AND vtq._holds_key(m) AND vtq._follows_copy(m) OFFSET 0
+        ) AS f
+        WHERE n.is_key_free;
+        IF following_ids IS NOT NULL THEN
+            PERFORM vtq._let_follow('QUEUE', following_ids);
+        END IF;
+    END IF;
     IF head_lanes IS NOT NULL THEN
         changed_ct := vtq."_QUEUE.advance"(head_lanes, head_positions, head_ids, NULL);
     END IF;
@@ -114,6 +145,9 @@ BEGIN
         ELSIF reason IN ('cancelled', 'purged', 'superseded') THEN
             PERFORM vtq._count_dropped('QUEUE', batch_ids, 1);
         END IF;
+    END IF;
+    IF has_unique_keys AND reason = 'done' AND vtq._may_have_batch_waits() THEN
+        PERFORM vtq._end_batch_waits('QUEUE', ARRAY(SELECT n.msg_id FROM unnest(removed) AS n WHERE n.unique_key IS NOT NULL));
     END IF;
 
     -- 4. Record how the awaited messages and the scheduled runs have ended.

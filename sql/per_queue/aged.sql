@@ -1,4 +1,4 @@
--- vtq."_QUEUE.aged": the priorities that a read serves first, because their first message has been ready longer than aging.
+-- vtq."_QUEUE.aged": the priorities that one read in four serves first, because their first message has been ready longer than aging.
 --   priorities, aging   the queue's options
 --   after_ready_at, after_msg_id   read positions, as vtq.read takes them
 --   at       the current time

@@ -319,7 +319,7 @@ BEGIN
     -- A message with keys is inserted by a per-queue function, which must be the owner's and ignore temporary types.
     IF has_keys AND NOT EXISTS (
         SELECT FROM pg_catalog.pg_proc AS p
-        WHERE p.oid = to_regproc(vtq._per_queue_function(receiver, 'enqueue')) AND pg_get_userbyid(p.proowner) = current_user
+        WHERE p.oid = to_regproc(vtq._per_queue_function(receiver, 'enqueue_v2')) AND pg_get_userbyid(p.proowner) = current_user
             AND 'search_path=pg_catalog, pg_temp' = ANY (p.proconfig)
     ) THEN
         RAISE EXCEPTION 'only the owner of queue "%" can send schedule "%": it has keys, and the functions of the queue are outdated or belong to another role',
@@ -379,6 +379,7 @@ DECLARE
         schedule.queue, schedule.delay, NULL, schedule.priority, schedule.max_attempts, schedule.policy, NULL
     );
     m vtq._message;
+    kind text;
 BEGIN
     m.enqueued_at := due.enqueued_at;
     m.ready_at := due.ready_at;
@@ -395,13 +396,18 @@ BEGIN
     m.unique_until := CASE WHEN m.unique_key IS NOT NULL THEN 'done' END;
     m.group_key := vtq._local_key(schedule.group_key);
     m.exclusive_key := vtq._local_key(schedule.exclusive_key);
+    IF m.unique_key IS NOT NULL THEN
+        kind := CASE WHEN vtq._kindless_index(schedule.queue) IS NULL THEN m.headers ->> 'vtq_kind' END;
+    END IF;
     LOOP
-        msg_id := (vtq._enqueue(schedule.queue, ARRAY[m], CASE WHEN vtq._has_keys(schedule) THEN 'new' ELSE 'scheduled' END))[1];
+        msg_id := (vtq._enqueue(
+            schedule.queue, ARRAY[m], CASE WHEN vtq._has_keys(schedule) THEN 'new' ELSE 'scheduled' END, kinds => ARRAY[kind]
+        ))[1];
         is_skipped := msg_id IS NULL;
         EXIT WHEN NOT is_skipped;
         -- A holder that has expired or must yield releases the key here. A read discards the copy that has yielded.
         SELECT t.msg_id INTO msg_id
-        FROM vtq._take_unique(schedule.queue, m.unique_key, 'skip'::text, NULL::jsonb, NULL::jsonb, NULL::interval, NULL::interval) AS t
+        FROM vtq._take_unique(schedule.queue, m.unique_key, 'skip'::text, NULL::jsonb, NULL::jsonb, NULL::interval, NULL::interval, kind) AS t
         WHERE t.outcome = 'skipped';
         EXIT WHEN FOUND;
     END LOOP;

@@ -161,7 +161,7 @@ BEGIN
 END;
 $$;
 
--- vtq._end_runs: vtq._cancel_descendants for an operation that purges or restarts jobs.
+-- vtq._end_runs: vtq._cancel_descendants for an operation that purges jobs.
 --   act      of that operation. An operation has only one verb, so the descendants are saved under the next ID
 -- The operation itself needs no privileges on the queues of the children. Without those, it only warns.
 CREATE OR REPLACE FUNCTION vtq._end_runs(batch_ids bigint[], act bigint)
@@ -294,7 +294,7 @@ BEGIN
                     SELECT ARRAY(
                         SELECT r.msg_id FROM vtq.%I AS r
                         WHERE r.act = $1 AND r.msg_id = ANY ($2) AND r.verb = 'cancel'
-                            AND NOT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = r.msg_id)
+                            AND NOT EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = r.msg_id AND NOT vtq._is_cancelled(m))
                             AND vtq._is_restorable($3, $1, r.msg_id, r.content)
                         FOR UPDATE SKIP LOCKED
                     )

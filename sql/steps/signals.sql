@@ -43,18 +43,20 @@ $$;
 COMMENT ON FUNCTION vtq.signal(text, bigint, text, jsonb)
     IS 'Sends a named value to a message, before or while it waits: vtq.signal(''orders'', 7, ''approved'', ''{"by": "ann"}''). Returns `stored`, `duplicate`, `too_late` or `unknown`.';
 
--- vtq.signal_by_key: like vtq.signal, for the newest message with a unique key. A queued message precedes a dead letter.
+-- vtq.signal_by_key: like vtq.signal, for the message with a unique key. A queued message precedes a dead letter.
 --   queue, name, value   as in vtq.signal
---   unique_key   the key. With unique_until started, a message has given it up once it is suspended or dead
+--   unique_key   the key, even if the message has released it
+--   kind     considers only messages of this kind, or else those without a kind; default all
 --   returns  outcome: as in vtq.signal · msg_id: the message; null if there is none
 --   writes   as vtq.signal
---   index    _<queue>_unique, _<queue>_freed. If no queued message has the key, it scans the dead letters
---   raises   VT001, VT004, 22023, 40001; VT008 if the key belongs to another shard
+--   index    _<queue>_held, _<queue>_freed. If no queued message has the key, it scans the dead letters
+--   raises   VT001, VT004, 22023, 40001; VT005 as vtq.lookup_by_key; VT008 if the key belongs to another shard
 CREATE OR REPLACE FUNCTION vtq.signal_by_key(
     queue text,
     unique_key text,
     name text,
     value jsonb DEFAULT NULL,
+    kind text DEFAULT NULL,
     OUT outcome text,
     OUT msg_id bigint
 )
@@ -72,13 +74,10 @@ BEGIN
     outcome := 'unknown';
     -- A send can supersede the message before it is locked.
     WHILE outcome = 'unknown' LOOP
-        EXECUTE format($sql$
-            SELECT coalesce(
-                vtq._queued_with_key(%1$L, $1, NULL),
-                (SELECT max(d.msg_id + 0) FROM vtq.%2$I AS d
-                    WHERE d.unique_key = $1 AND d.unique_until IS DISTINCT FROM 'started')
-            )
-        $sql$, queue, queue || '_dlq') INTO msg_id USING unique_key;
+        msg_id := vtq._signalled_with_key(queue, unique_key, kind);
+        IF msg_id IS NULL AND kind IS NOT NULL THEN
+            msg_id := vtq._signalled_with_key(queue, unique_key, '');
+        END IF;
         EXIT WHEN msg_id IS NULL OR msg_id = tried_id;
         outcome := vtq._signal(queue, msg_id, name, value);
         tried_id := msg_id;
@@ -86,8 +85,35 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq.signal_by_key(text, text, text, jsonb)
+COMMENT ON FUNCTION vtq.signal_by_key(text, text, text, jsonb, text)
     IS 'Like vtq.signal, for the message with a unique key: vtq.signal_by_key(''orders'', ''order 7'', ''approved'').';
+
+-- vtq._signalled_with_key: the message with a unique key that gets a signal.
+--   kind     as in vtq._queued_with_key
+--   raises   VT005
+-- A suspended job precedes its replacement, which cannot start until that job has ended.
+CREATE OR REPLACE FUNCTION vtq._signalled_with_key(queue text, unique_key text, kind text)
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET jit = off
+AS $$
+DECLARE
+    found_id bigint := vtq._queued_with_key(queue, unique_key, kind);
+    follows_copy boolean;
+    kinds text[];
+BEGIN
+    IF found_id IS NOT NULL THEN
+        EXECUTE format('SELECT vtq._follows_copy(m) FROM vtq.%I AS m WHERE m.msg_id = $1', queue) INTO follows_copy USING found_id;
+        RETURN coalesce(CASE WHEN follows_copy THEN vtq._unfinished_copy(queue, found_id) END, found_id);
+    END IF;
+    EXECUTE format($sql$
+        SELECT max(d.msg_id + 0), array_agg(DISTINCT d.unique_kind) FROM vtq.%I AS d WHERE d.unique_key = $1 AND vtq._is_of_kind(d, $2)
+    $sql$, queue || '_dlq') INTO found_id, kinds USING unique_key, kind;
+    PERFORM vtq._check_one_kind(queue, unique_key, kinds);
+    RETURN found_id;
+END;
+$$;
 
 -- vtq._signal: the work of vtq.signal.
 --   queue    its current name, locked by the caller

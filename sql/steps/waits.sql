@@ -150,9 +150,7 @@ BEGIN
 
     -- The message has released its unique key. Taking it again would let a newer copy supersede a job that is half done.
     IF m.is_key_free THEN
-        EXECUTE format(
-            'UPDATE vtq.%I AS m SET unique_key = NULL, unique_until = NULL, unique_for = NULL, is_key_free = false WHERE m.msg_id = $1', queue
-        ) USING msg_id;
+        EXECUTE format($sql$UPDATE vtq.%I AS m SET unique_until = 'released' WHERE m.msg_id = $1$sql$, queue) USING msg_id;
     END IF;
     wait := vtq._bounded_wait(extract(epoch FROM greatest(due - clock_timestamp(), '0')));
 END;

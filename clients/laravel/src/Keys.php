@@ -19,6 +19,8 @@ use InvalidArgumentException;
  */
 final class Keys
 {
+    public const UNIQUE_OPTIONS = ['unique_key', 'unique_scope', 'unique_until'];
+
     private const MAX_BYTES = 1024;
 
     /** @return array<string, mixed> options of vtq.enqueue */
@@ -59,11 +61,12 @@ final class Keys
         $endsAtStart = $job instanceof ShouldBeUniqueUntilProcessing
             || ($job instanceof CallQueuedListener && $job->shouldBeUniqueUntilProcessing());
 
-        $key = self::forUniqueJob($job)[0];
+        // The kind is the job's display name, which can differ between jobs that share a lock.
+        $key = ['unique_key' => self::forUniqueJob($job)[0], 'unique_scope' => 'queue'];
 
         return $endsAtStart
-            ? ['unique_key' => $key, 'unique_until' => 'started']
-            : ['unique_key' => $key, 'unique_until' => 'done', 'headers' => [Presence::LOCK_SECONDS => 0]];
+            ? $key + ['unique_until' => 'started']
+            : $key + ['unique_until' => 'done', 'headers' => [Presence::LOCK_SECONDS => 0]];
     }
 
     /** @return array<string, string> */

@@ -245,7 +245,7 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
         $description = $this->producer->describe($queue, $payload) + Keys::of($job);
         // Such a job has released its key. With the key, its copy would discard a newer job.
         if (($description['unique_until'] ?? null) === 'started') {
-            $description = Arr::except($description, ['unique_key', 'unique_until']);
+            $description = Arr::except($description, Keys::UNIQUE_OPTIONS);
         }
         $description['headers'][Lease::EARLIER_ATTEMPTS] = $lease->attempts;
         $description['headers'][Lease::EARLIER_RELEASES] = $lease->releases + 1;
@@ -285,7 +285,7 @@ final class VtqQueue extends Queue implements ClearableQueue, QueueContract
                     continue;
                 }
 
-                [$row] = $this->producer->send($queue, [Arr::except($description, ['unique_key', 'unique_until'])]);
+                [$row] = $this->producer->send($queue, [Arr::except($description, Keys::UNIQUE_OPTIONS)]);
                 $sent[$index] = $row;
             }
 

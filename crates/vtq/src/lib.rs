@@ -71,7 +71,7 @@ pub use name::QueueName;
 pub use queue::backoff::{Backoff, Jitter, OnDeadline};
 pub use queue::options::{Created, GroupOnDead, OnAck, QueueOptions, Rate};
 pub use queue::read::ReadOptions;
-pub use queue::send::{OnConflict, Outgoing, SendOptions, SendOutcome, SendReport, UniqueUntil};
+pub use queue::send::{OnConflict, Outgoing, SendOptions, SendOutcome, SendReport, UniqueScope, UniqueUntil};
 pub use queue::settle::{Fate, Settled};
 pub use queue::{Queue, on};
 #[doc(hidden)]

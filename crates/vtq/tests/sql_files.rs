@@ -248,7 +248,7 @@ fn states_and_lanes_are_defined_only_by_their_owners() {
         ("m.read_ct - m.refunded_ct", &["core/row"]),
         ("lane_place =", &["core/", "per_queue/"]),
         (".advance\"(", &["per_queue/"]),
-        ("INSERT INTO vtq.\"QUEUE\"", &["per_queue/send", "per_queue/enqueue"]),
+        ("INSERT INTO vtq.\"QUEUE\"", &["per_queue/send", "per_queue/enqueue_v2"]),
         ("group_on_dead = 'pause'", &["core/lanes", "core/enqueue", "per_queue/advance"]),
     ];
     let files = files();

@@ -195,7 +195,7 @@ $$;
 -- vtq._doctor_overlaps: reports the schedules of a queue that keep skipping runs, because a job has their unique key.
 --   queue    queue name
 --   returns  as vtq._diagnose
---   index    _<queue>_unique, _tick_pk
+--   index    _<queue>_held, _tick_pk
 -- A few skipped runs are what the key is for. It takes 10 in a row, or a job that was over an hour old at the last one.
 CREATE OR REPLACE FUNCTION vtq._doctor_overlaps(queue text)
 RETURNS TABLE (code text, severity text, object text, says text, remedy text)
@@ -219,7 +219,7 @@ BEGIN
         RETURN;
     END IF;
     FOR schedule IN
-        SELECT s.name, s.unique_key, s.last_overlap_at, s.skipped_cts
+        SELECT s.name, s.unique_key, s.headers ->> 'vtq_kind' AS kind, s.last_overlap_at, s.skipped_cts
         FROM (SELECT (v.schedule).*, v.skipped_cts FROM vtq._visible_schedules(_doctor_overlaps.queue) AS v) AS s
         WHERE s.last_overlap_at > coalesce(s.last_tick_at, '-infinity')
             AND (s.paused_until > at) IS NOT TRUE
@@ -228,8 +228,9 @@ BEGIN
         LIMIT 20
     LOOP
         EXECUTE format(
-            'SELECT m.msg_id, m.enqueued_at FROM vtq.%I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)', queue
-        ) INTO holder USING schedule.unique_key;
+            'SELECT m.msg_id, m.enqueued_at FROM vtq.%I AS m WHERE m.unique_key = $1 AND vtq._holds_key(m)'
+            ' AND vtq._kinds_conflict(m.unique_kind, $2)', queue
+        ) INTO holder USING schedule.unique_key, schedule.kind;
         CONTINUE WHEN holder.msg_id IS NULL;
         skipped_ct := schedule.skipped_cts ->> holder.msg_id::text;
         CONTINUE WHEN coalesce(skipped_ct, 0) < 10 AND holder.enqueued_at >= schedule.last_overlap_at - interval '1 h';

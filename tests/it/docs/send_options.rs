@@ -24,6 +24,11 @@ const KEYS: &[[&str; 3]] = &[
     ["retry_until", "`--retry-until`, `--retry-for`", "Sets a deadline for retries."],
     ["unique_key", "`--unique-key`", "Prevents [duplicates](keys.md#unique-jobs)."],
     [
+        "unique_scope",
+        "`--unique-scope`",
+        "With `queue`, the key applies to [every kind](keys.md#unique-jobs).",
+    ],
+    [
         "unique_until",
         "`--unique-until`",
         "Selects [when the key is released](keys.md#when-a-key-is-released).",

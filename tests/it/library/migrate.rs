@@ -166,6 +166,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (21, "record_errors_and_presence"),
             (22, "record_declarations"),
             (23, "add_floors"),
+            (24, "record_key_kinds"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -255,6 +256,7 @@ async fn second_migration_changes_nothing() {
         "record_errors_and_presence",
         "record_declarations",
         "add_floors",
+        "record_key_kinds",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

@@ -159,6 +159,33 @@ async fn data_of_format_13_is_usable() {
 }
 
 #[tokio::test]
+async fn stored_keys_apply_to_every_kind_and_a_view_on_a_send_keeps_working() {
+    let db = TestDb::empty().await;
+    restore(&db.client().await, FORMAT_13).await;
+    let client = db.client().await;
+    let before = r#"SELECT vtq.create_queue('keyed');
+        SELECT vtq.send('keyed', '1', '{"vtq_kind": "invoice"}', unique_key => 'reserved', unique_for => '1 day');
+        SELECT vtq.ack_one('keyed', msg_id, read_ct) FROM vtq.read('keyed');
+        SELECT vtq.send('keyed', '2', unique_key => 'price', unique_until => 'started');
+        SELECT vtq.dead_letter('keyed', msg_id, read_ct) FROM vtq.read('keyed');
+        SELECT vtq.send('keyed', '3', '{"vtq_kind": "invoice"}', unique_key => 'queued', delay => '1 day');
+        CREATE VIEW public.sender AS SELECT outcome FROM vtq.send_report('keyed', '4', unique_key => 'price')"#;
+    client.batch_execute(before).await.unwrap();
+
+    Vtq::connect(db.url()).await.unwrap().migrate().await.unwrap();
+
+    let send = "SELECT s.outcome FROM (VALUES ('reserved', 'digest'), ('queued', 'digest'), ('new', 'digest'), ('new', 'invoice')) AS m (key, kind),
+        vtq.send_report('keyed', '5', jsonb_build_object('vtq_kind', m.kind), unique_key => m.key, delay => '1 day') AS s";
+    assert_eq!(values(&client, send).await, ["skipped", "skipped", "sent", "sent"]);
+    assert_eq!(values(&client, "TABLE public.sender").await, ["sent"]);
+    client
+        .batch_execute("SELECT vtq.ack_one('keyed', msg_id, read_ct) FROM vtq.read('keyed')")
+        .await
+        .unwrap();
+    assert_eq!(values(&client, "SELECT vtq.redrive_all('keyed')::text").await, ["0"]);
+}
+
+#[tokio::test]
 async fn queues_get_ten_attempts_unless_they_set_or_declare_their_own() {
     let (_db, client, _) = opened_from(FORMAT_13).await;
     let attempts = "SELECT concat_ws(' ', q.queue, q.max_attempts, s.value, s.source)
@@ -486,7 +513,7 @@ async fn check_functions_of(dump: Dump) {
     let dropped = format!("SELECT proname::text FROM before WHERE oid NOT IN (SELECT oid {ours})");
     let overloads = format!(
         "SELECT oid::regprocedure::text {ours} AND oid NOT IN (SELECT oid FROM before)
-            AND (proname, pronamespace) IN (SELECT proname, pronamespace FROM before)"
+            AND (proname, pronamespace) IN (SELECT proname, pronamespace {ours} AND oid IN (SELECT oid FROM before))"
     );
     assert_eq!((values(&client, &dropped).await, values(&client, &overloads).await), (vec![], vec![]));
 }

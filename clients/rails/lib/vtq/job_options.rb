@@ -6,7 +6,7 @@ module Vtq
     extend ActiveSupport::Concern
 
     KEYS = %i[unique_key group_key exclusive_key].freeze
-    UNIQUE_OPTIONS = %i[unique_until unique_for on_conflict].freeze
+    UNIQUE_OPTIONS = %i[unique_scope unique_until unique_for on_conflict].freeze
     NAMES = [:timeout, :max_attempts, :backoff, *KEYS, *UNIQUE_OPTIONS].freeze
 
     included do
@@ -42,7 +42,9 @@ module Vtq
       def with_limit(description, keys)
         return description unless keys
 
-        (description.key?(:group_key) ? keys.except(:exclusive_key) : keys).merge(description)
+        keys = keys.except(:exclusive_key) if description.key?(:group_key)
+        keys = keys.except(:unique_scope) if description.key?(:unique_key)
+        keys.merge(description)
       end
 
       def keys?(job)

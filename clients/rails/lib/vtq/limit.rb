@@ -43,7 +43,8 @@ module Vtq
     # @return [Hash{Symbol => String}] keys of vtq.enqueue
     def keys(slot)
       key = "#{@key}##{(slot % @size) + 1}"
-      discards? ? { exclusive_key: key, unique_key: key } : { exclusive_key: key }
+      # The classes of a `group` share their limit.
+      discards? ? { exclusive_key: key, unique_key: key, unique_scope: "queue" } : { exclusive_key: key }
     end
 
     # @return [Range<Integer>] the slots to try, until one accepts the job

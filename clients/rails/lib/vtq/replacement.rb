@@ -6,12 +6,13 @@ module Vtq
     ARGUMENTS = '->(*arguments) { "#{self.class}/#{arguments.to_param}" }' # rubocop:disable Lint/InterpolationCheck
     # GoodJob's keys have no prefix, so classes with the same key share a limit.
     LIMIT = 'limits_concurrency to: %<value>s, group: "all", key: proc { YOUR_KEY }'
+    KEY = "unique_scope: :queue, unique_key: proc { YOUR_KEY }"
     # For each option: the option of vtq that replaces it, and the line.
     LINES = {
       %w[lock unique unique_for] => [:unique_key, "vtq_options unique_key: #{ARGUMENTS}"],
       %w[total_limit] => [:unique_key, "#{LIMIT}, on_conflict: :discard"],
-      %w[enqueue_limit] => [:unique_key, "vtq_options unique_until: :started, unique_key: proc { YOUR_KEY }"],
-      %w[enqueue_throttle] => [:unique_for, "vtq_options unique_for: YOUR_PERIOD, unique_key: proc { YOUR_KEY }"],
+      %w[enqueue_limit] => [:unique_key, "vtq_options unique_until: :started, #{KEY}"],
+      %w[enqueue_throttle] => [:unique_for, "vtq_options unique_for: YOUR_PERIOD, #{KEY}"],
       %w[perform_limit] => [:exclusive_key, LIMIT],
       %w[perform_throttle] => [nil, "vtq_options exclusive_key: proc { YOUR_KEY }, and the queue's option key_rate"],
       %w[retry] => [:max_attempts, "vtq_options max_attempts: %<attempts>s"],

@@ -39,6 +39,7 @@ class LimitTest < Scenario
 
     assert LimitedJob::Discarding.perform_later
     refute LimitedJob::Discarding.perform_later
+    refute LimitedJob::AlsoDiscarding.perform_later
   end
 
   def test_a_delayed_job_displaces_none_and_keeps_the_limit

@@ -101,10 +101,15 @@ pub(crate) enum Format {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Message keys")]
 pub(crate) struct KeyArgs {
-    /// Send only if no queued message has this key; see --on-conflict
+    /// Send only if no queued message of this kind has this key; see --on-conflict
     #[arg(long, value_name = "KEY", conflicts_with = "file", requires = "message")]
     pub(crate) unique_key: Option<String>,
-    /// When the unique key is released [default: done; with --on-conflict replace and --delay: started]
+    /// Which messages the unique key applies to [default: kind]
+    ///
+    /// With `kind`, messages of different kinds can have the same key. With `queue`, they share it.
+    #[arg(long, value_name = "SCOPE", requires = "unique_key")]
+    pub(crate) unique_scope: Option<UniqueScope>,
+    /// When the unique key is released [default: done; with --on-conflict replace: started]
     ///
     /// `done` releases it when the message is completed, dead-lettered or cancelled. `started` releases it at the first delivery,
     /// and a newer message then supersedes any retry.
@@ -115,7 +120,7 @@ pub(crate) struct KeyArgs {
     pub(crate) unique_for: Option<Duration>,
     /// What to do when the unique key is taken [default: skip]
     ///
-    /// `skip` sends nothing. `replace` updates the waiting message's payload and headers, and with --delay restarts its delay.
+    /// `skip` sends nothing. `replace` updates the waiting message's payload, headers and times, or runs after a running one.
     /// `error` exits with 2.
     #[arg(long, value_name = "ACTION", requires = "unique_key")]
     pub(crate) on_conflict: Option<OnConflict>,
@@ -128,6 +133,13 @@ pub(crate) struct KeyArgs {
     /// Key that limits concurrency to the queue's --exclusive-limit, without ordering
     #[arg(long, value_name = "KEY")]
     pub(crate) exclusive_key: Option<String>,
+}
+
+/// Values of --unique-scope.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum UniqueScope {
+    Kind,
+    Queue,
 }
 
 /// Values of --unique-until.

@@ -186,7 +186,7 @@ impl QueueOptions {
         self.with("key_rate", rate.into().map(Rate::json))
     }
 
-    /// Sets how long a message can be ready before it is delivered ahead of higher priorities. `None` disables aging.
+    /// Sets how long a message can be ready before it overtakes higher priorities in one read of four. `None` disables aging.
     /// Default: 1 h.
     pub fn aging(self, duration: impl Into<Option<Duration>>) -> Self {
         self.with("aging", duration.into().map(|duration| duration.as_secs_f64()))

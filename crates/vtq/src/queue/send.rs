@@ -15,7 +15,7 @@ use tokio_postgres::Row;
 use self::description::Described;
 use self::headers::Headers;
 pub(crate) use self::key::Keys;
-pub use self::key::{OnConflict, SendOutcome, SendReport, UniqueUntil};
+pub use self::key::{OnConflict, SendOutcome, SendReport, UniqueScope, UniqueUntil};
 pub use self::options::SendOptions;
 pub use self::outgoing::Outgoing;
 use crate::error::{Error, ErrorKind, Result};

@@ -109,6 +109,8 @@ pub(crate) enum LeaseState {
     Held,
     /// An operator has interrupted the attempt. The lease is extended too.
     Interrupted,
+    /// The message was cancelled, and keeps its group or exclusive key until the handler has stopped. The lease is extended too.
+    Cancelled,
     /// The handler has recorded an outcome itself, or a client has deleted the message.
     Settled,
     Gone,
@@ -132,6 +134,7 @@ pub(crate) async fn renew<C: Caller>(
     let state = |word: &String| match word.as_str() {
         "held" => LeaseState::Held,
         "interrupted" => LeaseState::Interrupted,
+        "cancelled" => LeaseState::Cancelled,
         "settled" => LeaseState::Settled,
         _ => LeaseState::Gone,
     };

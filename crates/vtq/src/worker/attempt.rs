@@ -286,6 +286,8 @@ impl Attempt {
             LeaseState::Held => {}
             LeaseState::Interrupted if is_prefetched => self.release("interrupted", actions),
             LeaseState::Interrupted => self.cancel(CancelCause::Interrupted, now, actions),
+            LeaseState::Cancelled if is_prefetched => self.release("cancelled", actions),
+            LeaseState::Cancelled => self.cancel(CancelCause::LeaseLost, now, actions),
             LeaseState::Settled if has_handler => self.fate = Fate::Settled,
             LeaseState::Settled | LeaseState::Gone => {
                 (self.fate, actions.lose) = (Fate::Lost, true);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::world::{BatchEvent, World};
+use super::world::{BatchEvent, Message, World};
 
 /// The arguments that give a batch its ID and its two follow-ups.
 pub(super) fn definition(batch: i64) -> String {
@@ -37,11 +37,23 @@ impl World {
         self.batch_events.contains(&(batch, event))
     }
 
+    /// The batch of a member, and the batches that count it in place of a skipped member.
+    pub(super) fn batches_of(&self, message: &Message) -> Vec<i64> {
+        let n = message.job.n;
+        let awaiting = self.batch_events.iter().filter(|(_, event)| *event == BatchEvent::Awaits(n));
+        let awaiting =
+            awaiting.map(|(batch, _)| *batch).filter(|batch| !self.has(*batch, BatchEvent::StopsAwaiting(n)));
+        message.batch.into_iter().chain(awaiting).collect()
+    }
+
     /// Total, queued, succeeded, dead and dropped.
     pub(super) fn batch_counts(&self, batch: i64) -> [usize; 5] {
         let events = |event| self.batch_events.iter().filter(|other| **other == (batch, event)).count();
         let members = |is_dead| {
-            self.messages.values().filter(|m| m.batch == Some(batch) && m.is_dead == is_dead).count()
+            self.messages
+                .values()
+                .filter(|m| m.is_dead == is_dead && self.batches_of(m).contains(&batch))
+                .count()
         };
         let (total, succeeded) = (events(BatchEvent::Added), events(BatchEvent::Succeeded));
         let (queued, dead) = (members(false), members(true));

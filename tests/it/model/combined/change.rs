@@ -21,6 +21,8 @@ pub(super) struct Changes {
     /// The payload and `read_ct` of each dead letter.
     pub(super) dead: BTreeMap<Id, Option<(Payload, i64)>>,
     pub(super) saved: BTreeMap<(i64, Id), bool>,
+    /// The rows of cancelled messages that keep a slot.
+    pub(super) slots: BTreeMap<Id, bool>,
     pub(super) inserted: BTreeSet<Id>,
     pub(super) archived: BTreeSet<Id>,
     /// Whether the call has truncated its queue's table, which logs no rows.
@@ -51,8 +53,17 @@ impl Changes {
                         _ => Stage::Head,
                     };
                     let (read_ct, attempts, unstarted_ct) = (number(6), number(7), number(8));
-                    let observed =
-                        Observed { read_ct, attempts, unstarted_ct, stage, holds_key: fields[11] == "t" };
+                    let [holds_key, follows_copy, is_held_back] =
+                        [11, 13, 14].map(|index| fields[index] == "t");
+                    let observed = Observed {
+                        read_ct,
+                        attempts,
+                        unstarted_ct,
+                        stage,
+                        holds_key,
+                        follows_copy,
+                        is_held_back,
+                    };
                     let row = Row {
                         payload: payload(),
                         is_leased: fields[10] == "t",
@@ -68,6 +79,7 @@ impl Changes {
                 "kept" => drop(changes.kept_steps.insert((fields[0].into(), id.1, fields[4..].join(" ")))),
                 "step" => changes.has_deleted_steps = true,
                 "children" => drop(changes.ended_children.insert(id.1, fields[4].parse().unwrap())),
+                "slot" => drop(changes.slots.insert(id, exists)),
                 "truncated" => changes.is_truncated = true,
                 "dead" => drop(changes.dead.insert(id, exists.then(|| (payload(), number(6))))),
                 "saved" => drop(changes.saved.insert((number(4), id), exists)),
@@ -81,6 +93,7 @@ impl Changes {
     pub(super) fn add_unlogged(&mut self, queue: Queue, world: &World, is_dropped: bool) {
         if self.is_truncated || is_dropped {
             self.queued.extend(world.queued(queue).map(|m| (m.id, None)));
+            self.slots.extend(world.slots.keys().filter(|id| id.0 == queue).map(|id| (*id, false)));
         }
         if is_dropped {
             self.dead.extend(world.dead(queue).map(|m| (m.id, None)));
@@ -92,6 +105,7 @@ impl Changes {
         self.queued.is_empty()
             && self.dead.is_empty()
             && self.saved.is_empty()
+            && self.slots.is_empty()
             && self.steps.is_empty()
             && !self.has_deleted_steps
     }

@@ -41,6 +41,9 @@ pub(super) const BY_ID_SEED: u64 = 1 << 44;
 /// Added to a seed without steps, this begins the history with more lanes than an admission takes.
 pub(super) const MANY_KEYS_SEED: u64 = 1 << 45;
 
+/// Added to a seed without steps, this gives each unique key one of two kinds. In odd seeds, it has one kind or none.
+pub(super) const KINDS_SEED: u64 = 1 << 50;
+
 /// Added to any other seed, this gives the history groups and low-water marks. Two of three have [`Marks::AheadOfClock`].
 pub(super) const FLOORS_SEED: u64 = 1 << 46;
 
@@ -218,6 +221,8 @@ pub(super) struct Generator {
     has_steps: bool,
     has_tries: bool,
     has_calls_by_id: bool,
+    /// The kinds that unique keys can have. 0 stands for none.
+    key_kinds: [u8; 2],
 }
 
 impl Generator {
@@ -226,6 +231,7 @@ impl Generator {
         let (has_calls_by_id, seed) = (seed & BY_ID_SEED != 0, seed & !BY_ID_SEED);
         let (has_many_keys, seed) = (seed & MANY_KEYS_SEED != 0, seed & !MANY_KEYS_SEED);
         let (has_floors, seed) = (seed & FLOORS_SEED != 0, seed & !FLOORS_SEED);
+        let (has_kinds, seed) = (seed & KINDS_SEED != 0, seed & !KINDS_SEED);
         let (has_range, seed) = (seed & RANGE_SEED != 0, seed & !RANGE_SEED);
         let administers = seed >= FIRST_ADMIN_SEED;
         let has_steps = seed >= FIRST_STEP_SEED;
@@ -238,6 +244,10 @@ impl Generator {
                 Feature::Transactions | Feature::SecondQueue if has_steps => 0.75,
                 Feature::Transactions if administers => 0.9,
                 Feature::Groups if has_floors => 1.0,
+                Feature::UniqueKeys if has_kinds => 1.0,
+                Feature::Replace if has_kinds => 0.8,
+                // Concurrent sends do not see each other if only one of them has a kind.
+                Feature::Transactions if has_kinds && !seed.is_multiple_of(2) => 0.0,
                 Feature::Pgmq if !has_pgmq => 0.0,
                 _ => probability,
             };
@@ -318,6 +328,7 @@ impl Generator {
             has_steps,
             has_tries: seed >= FIRST_TRY_SEED,
             has_calls_by_id,
+            key_kinds: if has_kinds { [1, if seed.is_multiple_of(2) { 2 } else { 0 }] } else { [0, 0] },
         };
         if has_family {
             let mut steps = generator.family();
@@ -617,7 +628,8 @@ impl Generator {
         lanes.extend(self.has(Feature::Groups).then(|| Lane::Group(self.key())));
         lanes.extend(self.has(Feature::ExclusiveKeys).then(|| Lane::Exclusive(self.key())));
         let lane = lanes.choose(&mut self.rng).copied().filter(|_| !self.uses(Feature::MixedKeys, 0.25));
-        Item { n: self.number(), key, lane }
+        let n = self.number();
+        Item { n, key: key.map(|key| key | self.key_kinds[usize::from(n % 3 == 0)] << 1), lane }
     }
 
     fn reader(&mut self) -> Reader {

@@ -130,6 +130,7 @@ CREATE FUNCTION model.log_change() RETURNS trigger LANGUAGE plpgsql
 AS $$
 DECLARE
     r record := coalesce(NEW, OLD);
+    operation text := TG_OP;
     details text;
 BEGIN
     IF TG_OP = 'TRUNCATE' THEN
@@ -138,18 +139,28 @@ BEGIN
     ELSIF TG_ARGV[1] = 'saved' THEN
         details := r.act;
     ELSIF TG_ARGV[1] = 'queued' THEN
+        -- The row of a cancelled message is only a slot. To the model, the message is deleted.
+        IF vtq._is_cancelled(r) THEN
+            PERFORM set_config('model.changes', concat(
+                current_setting('model.changes', true), concat_ws(' ', TG_ARGV[0], 'slot', TG_OP, r.msg_id), ';'
+            ), true);
+            IF TG_OP <> 'UPDATE' OR vtq._is_cancelled(OLD) THEN
+                RETURN NULL;
+            END IF;
+            operation := 'DELETE';
+        END IF;
         details := concat_ws(
             ' ', r.message -> 'n', r.message -> 'patch', r.read_ct, r.read_ct - r.refunded_ct, r.unstarted_ct,
             CASE WHEN r.arrives_at IS NOT NULL THEN 'arriving' WHEN r.ready_at = 'infinity' THEN 'waiting' ELSE 'head' END,
             r.ready_at < 'infinity' AND r.vt <> r.ready_at, r.unique_key IS NOT NULL AND NOT r.is_key_free,
-            (vtq._due_at(r) > model.last_time()) IS TRUE
+            (vtq._due_at(r) > model.last_time()) IS TRUE, vtq._follows_copy(r), vtq._is_held_back(r)
         );
     ELSE
         details := concat_ws(' ', r.message -> 'n', r.message -> 'patch', r.read_ct);
     END IF;
     details := set_config(
         'model.changes',
-        concat(current_setting('model.changes', true), concat_ws(' ', TG_ARGV[0], TG_ARGV[1], TG_OP, r.msg_id, details), ';'),
+        concat(current_setting('model.changes', true), concat_ws(' ', TG_ARGV[0], TG_ARGV[1], operation, r.msg_id, details), ';'),
         true
     );
     RETURN NULL;

@@ -48,7 +48,10 @@ CREATE VIEW model.steps AS
 SELECT m.queue, m.msg_id, s.name, s.state, s.value, s.is_waiting, floor(1000 * extract(epoch FROM s.due_at - model.time(0)))::bigint AS due
 FROM (
     SELECT t.queue, t.msg_id FROM vtq._step AS t WHERE t.kind <> 'child'
-    INTERSECT (SELECT q.queue, q.msg_id FROM model.queued AS q UNION ALL SELECT d.queue, d.msg_id FROM model.dead AS d)
+    INTERSECT (
+        SELECT q.queue, q.msg_id FROM model.queued AS q WHERE NOT vtq._is_cancelled(q)
+        UNION ALL SELECT d.queue, d.msg_id FROM model.dead AS d
+    )
 ) AS m
 CROSS JOIN LATERAL vtq.steps(m.queue, m.msg_id) AS s;
 

@@ -34,6 +34,7 @@ const BY_ID_SEEDS: u64 = 8;
 const MANY_KEYS_SEEDS: u64 = 2;
 const FLOORS_SEEDS: u64 = 12;
 const RANGE_SEEDS: u64 = 10;
+const KINDS_SEEDS: u64 = 12;
 const RESTORE_SEEDS: u64 = 2;
 const STEPS: usize = 80;
 
@@ -116,6 +117,12 @@ async fn histories_under_an_old_snapshot_follow_the_rules() {
 #[tokio::test]
 async fn histories_with_a_range_of_priorities_follow_the_rules() {
     search_seeds(generator::RANGE_SEED, RANGE_SEEDS, "vtq.read").await;
+}
+
+#[tokio::test]
+async fn histories_whose_unique_keys_have_kinds_follow_the_rules() {
+    search_seeds(generator::KINDS_SEED + generator::FIRST_ADMIN_SEED, KINDS_SEEDS, coverage::KEY_SITUATIONS)
+        .await;
 }
 
 /// The rules know nothing of a restore, so every batch and every parent must end as it would without one.

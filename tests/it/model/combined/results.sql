@@ -6,7 +6,10 @@ AS $$
 DECLARE
     m record;
 BEGIN
-    FOR m IN SELECT q.*, vtq._is_leased(q) AND NOT vtq._is_interrupted(q) AS is_leased FROM model.queued AS q ORDER BY q.queue, q.msg_id LOOP
+    FOR m IN
+        SELECT q.*, vtq._is_leased(q) AND NOT vtq._is_interrupted(q) AS is_leased FROM model.queued AS q
+        WHERE NOT vtq._is_cancelled(q) ORDER BY q.queue, q.msg_id
+    LOOP
         SET LOCAL ROLE send_unique;
         -- After a move or a redrive, a first request is a change, because of which an undo leaves the message.
         IF m.is_awaited IS NULL AND (m.message ->> 'n')::integer % 3 <> 0 AND (m.headers ?| '{vtq_redrives,vtq_moved_from}') IS NOT TRUE THEN
@@ -33,7 +36,7 @@ AS $$
         UNION SELECT d.queue, d.msg_id FROM model.dead AS d WHERE d.is_awaited
     ) AS s
     CROSS JOIN LATERAL vtq.results(s.queue, ARRAY[s.msg_id]) AS r
-    LEFT JOIN model.queued AS m ON (m.queue, m.msg_id) = (s.queue, s.msg_id)
+    LEFT JOIN model.queued AS m ON (m.queue, m.msg_id) = (s.queue, s.msg_id) AND NOT vtq._is_cancelled(m)
     LEFT JOIN model.dead AS d ON (d.queue, d.msg_id) = (s.queue, s.msg_id)
     LEFT JOIN model.archived AS a ON (a.queue, a.msg_id) = (s.queue, s.msg_id)
     CROSS JOIN LATERAL (

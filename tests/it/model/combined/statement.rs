@@ -10,7 +10,7 @@ use super::step::{
     BatchCall, Call, FREE_SLOTS, Filter, MAX_WAIT, Outcome, Reader, Redrive, RedriveFunction, Request,
     Restart, Selection, Send, UNIQUE_FOR, VISIBILITY_TIMEOUT, operation_id,
 };
-use super::world::{Entry, HOUR, Id, Lane, Message, Options, Queue, Time, World};
+use super::world::{Entry, HOUR, Id, Lane, Message, Options, Queue, Time, World, key_kind, key_name};
 
 /// A call with its messages resolved to IDs.
 #[derive(Debug, Clone)]
@@ -250,7 +250,8 @@ impl Statement {
         let messages = send.items.iter().map(|item| {
             json!({
                 "payload": {"n": item.n, "patch": 0},
-                "unique_key": item.key.map(|key| format!("k{key}")),
+                "unique_key": item.key.map(key_text),
+                "kind": item.key.and_then(kind_text),
                 "group_key": if let Some(Lane::Group(key)) = item.lane { Some(format!("g{key}")) } else { None },
                 "exclusive_key": if let Some(Lane::Exclusive(key)) = item.lane { Some(format!("x{key}")) } else { None },
             })
@@ -285,9 +286,11 @@ impl Statement {
             })
         };
         let (mut payloads, mut keys, mut groups, mut exclusives) = (vec![], vec![], vec![], vec![]);
+        let mut headers = Vec::new();
         for item in &send.items {
             payloads.push(Some(format!(r#"{{"n": {}, "patch": 0}}"#, item.n)));
-            keys.push(item.key.map(|key| format!("k{key}")));
+            keys.push(item.key.map(key_text));
+            headers.push(headers_text(item.key.and_then(kind_text), send.batch));
             groups.push(if let Some(Lane::Group(key)) = item.lane { Some(format!("g{key}")) } else { None });
             exclusives.push(if let Some(Lane::Exclusive(key)) = item.lane {
                 Some(format!("x{key}"))
@@ -297,9 +300,8 @@ impl Statement {
         }
         let s = if is_batch { "s" } else { "" };
         let deadline = |hours| self.deadline(send, hours).map(|time| format!("model.time({time}000)"));
-        let headers = send.batch.map(|batch| format!(r#"{{"vtq_batch_id": {batch}}}"#));
         let arguments = named([
-            ("headers", list(vec![headers; send.items.len()], "jsonb")),
+            ("headers", list(headers, "jsonb")),
             (&format!("unique_key{s}"), list(keys, "text")),
             (&format!("group_key{s}"), list(groups, "text")),
             (&format!("exclusive_key{s}"), list(exclusives, "text")),
@@ -418,7 +420,7 @@ impl Filter {
         match self {
             Self::All => "'{}'".into(),
             Self::Group(key) => format!(r#"'{{"group_key": "g{key}"}}'"#),
-            Self::Key(key) => format!(r#"'{{"unique_key": "k{key}"}}'"#),
+            Self::Key(key) => format!(r#"'{{"unique_key": "{}"}}'"#, key_text(key)),
             Self::Payload(n) => format!(r#"'{{"message": {{"n": {n}}}}}'"#),
         }
     }
@@ -427,7 +429,7 @@ impl Filter {
         match self {
             Self::All => true,
             Self::Group(key) => message.lane == Some(Lane::Group(key)),
-            Self::Key(key) => message.key == Some(key),
+            Self::Key(key) => message.key.map(key_name) == Some(key_name(key)),
             Self::Payload(n) => message.payload.n == n,
         }
     }
@@ -479,4 +481,19 @@ fn join(values: impl Iterator<Item = String>) -> String {
 /// The named arguments that have a value, each after a comma.
 fn named<const N: usize>(arguments: [(&str, Option<String>); N]) -> String {
     arguments.into_iter().filter_map(|(name, value)| Some(format!(", {name} => {}", value?))).collect()
+}
+
+fn key_text(key: u8) -> String {
+    format!("k{}", key_name(key))
+}
+
+fn kind_text(key: u8) -> Option<String> {
+    key_kind(key).map(|kind| format!("kind {kind}"))
+}
+
+fn headers_text(kind: Option<String>, batch: Option<i64>) -> Option<String> {
+    let headers = [("vtq_kind", kind.map(Value::from)), ("vtq_batch_id", batch.map(Value::from))];
+    let headers: serde_json::Map<String, Value> =
+        headers.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
+    (!headers.is_empty()).then(|| Value::from(headers).to_string())
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use super::jobs::{Former, Job, JobStep, Name};
 use super::order::commit_late;
 use super::step::{Isolation, SESSIONS, Session};
-use super::world::{BatchEvent, Entry, Id, KeyEvent, Message, Options, Paced, Queue, Saved, Time, World};
+use super::world::{
+    BatchEvent, Entry, Id, KeyEvent, Message, Options, Paced, Queue, Saved, Slot, Time, World,
+};
 
 /// The difference between two states. Row locks ensure that concurrent transactions write different entries.
 #[derive(Debug, Default)]
@@ -13,6 +15,7 @@ pub(super) struct Writes {
     messages: BTreeMap<Id, Option<Message>>,
     archived: BTreeMap<Id, Option<Message>>,
     saved: BTreeMap<(i64, Id), Option<Saved>>,
+    slots: BTreeMap<Id, Option<Slot>>,
     steps: BTreeMap<(Job, Name), Option<JobStep>>,
     former: BTreeMap<Id, Option<Former>>,
     options: BTreeMap<usize, Options>,
@@ -29,6 +32,7 @@ impl Writes {
         add_difference(&mut self.messages, &before.messages, &after.messages);
         add_difference(&mut self.archived, &before.archived, &after.archived);
         add_difference(&mut self.saved, &before.saved, &after.saved);
+        add_difference(&mut self.slots, &before.slots, &after.slots);
         add_difference(&mut self.steps, &before.steps, &after.steps);
         add_difference(&mut self.former, &before.former, &after.former);
         self.options.extend(changed_elements(&before.options, &after.options));
@@ -45,6 +49,7 @@ impl Writes {
         apply(&self.messages, &mut world.messages);
         apply(&self.archived, &mut world.archived);
         apply(&self.saved, &mut world.saved);
+        apply(&self.slots, &mut world.slots);
         apply(&self.steps, &mut world.steps);
         apply(&self.former, &mut world.former);
         world.options = with_elements(world.options, &self.options);

@@ -122,6 +122,10 @@ pub(super) struct Observed {
     pub(super) unstarted_ct: i64,
     pub(super) stage: Stage,
     pub(super) holds_key: bool,
+    /// Whether a send has marked it to wait for older copies.
+    pub(super) follows_copy: bool,
+    /// Whether a sweep has postponed it because of such a copy.
+    pub(super) is_held_back: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,6 +134,29 @@ pub(super) struct Lease {
     pub(super) has_started: bool,
     pub(super) is_of_worker: bool,
     pub(super) is_interrupted: bool,
+}
+
+/// A unique key has its name in the lowest bit, and its kind in the others. The kind 0 stands for none.
+pub(super) fn key_name(key: u8) -> u8 {
+    key & 1
+}
+
+pub(super) fn key_kind(key: u8) -> Option<u8> {
+    Some(key >> 1).filter(|kind| *kind > 0)
+}
+
+/// Whether messages with these unique keys are copies of each other.
+pub(super) fn are_copies(key: Option<u8>, other: Option<u8>) -> bool {
+    key.zip(other).is_some_and(|(key, other)| {
+        key_name(key) == key_name(other) && key_kind(key).zip(key_kind(other)).is_none_or(|(a, b)| a == b)
+    })
+}
+
+/// The slot that a cancelled message keeps until its handler has stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Slot {
+    pub(super) lane: Lane,
+    pub(super) lease: Lease,
 }
 
 /// A queued message or a dead letter.
@@ -144,6 +171,8 @@ pub(super) struct Message {
     pub(super) batch: Option<i64>,
     pub(super) key: Option<u8>,
     pub(super) frees_key_at_start: bool,
+    /// Whether it was suspended after it had released its key.
+    pub(super) has_left_key: bool,
     pub(super) reserves_key: bool,
     pub(super) lane: Option<Lane>,
     pub(super) position: Position,
@@ -165,6 +194,11 @@ pub(super) struct Message {
 }
 
 impl Message {
+    /// Whether a newer message with this key supersedes it. Concurrent sends with and without a kind can both get the key.
+    fn yields_to(&self, key: Option<u8>) -> bool {
+        are_copies(self.key, key) && (self.key == key || self.is_dead || !self.observed.holds_key)
+    }
+
     pub(super) fn is_in_flight(&self, now: Span) -> bool {
         self.lease.is_some_and(|lease| lease.until.is_after(now))
     }
@@ -189,6 +223,8 @@ pub(super) enum State {
     Exhausted,
     Expired,
     Superseded,
+    /// It waits for an older copy.
+    Following,
 }
 
 impl State {
@@ -222,7 +258,8 @@ pub(super) enum KeyEvent {
     Finished(i64),
     /// This copy succeeded, and reserves the key until that time.
     Reserved(i64, Span),
-    Redriven,
+    /// This dead letter was retried, so newer copies no longer count as finished.
+    Redriven(i64),
     /// The queue was dropped with the history of its keys.
     Dropped,
 }
@@ -236,6 +273,10 @@ pub(super) enum BatchEvent {
     CancelledWhenDone,
     /// A member was sent.
     Added,
+    /// The batch counts the job with this number in place of a skipped member.
+    Awaits(i64),
+    /// It no longer does.
+    StopsAwaiting(i64),
     /// A member entered a queue again.
     Returned,
     /// A member was acknowledged.
@@ -253,6 +294,7 @@ pub(super) struct World {
     pub(super) archived: BTreeMap<Id, Message>,
     /// By operation ID and original message ID.
     pub(super) saved: BTreeMap<(i64, Id), Saved>,
+    pub(super) slots: BTreeMap<Id, Slot>,
     pub(super) options: [Options; 2],
     pub(super) entries: [Entry; 2],
     pub(super) paced: [Option<Paced>; 2],
@@ -272,6 +314,7 @@ impl World {
             messages: BTreeMap::new(),
             archived: BTreeMap::new(),
             saved: BTreeMap::new(),
+            slots: BTreeMap::new(),
             options: [options; 2],
             entries: [NAMES[0], NAMES[1]].map(|name| Entry {
                 name,
@@ -330,12 +373,12 @@ impl World {
 
     /// The queued messages that have a unique key.
     pub(super) fn copies(&self, queue: Queue, key: Option<u8>) -> impl Iterator<Item = &Message> {
-        self.queued(queue).filter(move |m| key.is_some() && m.key == key)
+        self.queued(queue).filter(move |m| are_copies(m.key, key))
     }
 
     /// The events of a unique key, newest first.
-    fn events(&self, queue: Queue, key: Option<u8>) -> impl Iterator<Item = KeyEvent> {
-        let events = self.key_events.iter().rev().filter(move |e| e.0 == queue && Some(e.1) == key);
+    fn events(&self, queue: Queue, is_key: impl Fn(Option<u8>) -> bool) -> impl Iterator<Item = KeyEvent> {
+        let events = self.key_events.iter().rev().filter(move |e| e.0 == queue && is_key(Some(e.1)));
         events.map(|e| e.2).take_while(|event| *event != KeyEvent::Dropped)
     }
 
@@ -345,7 +388,7 @@ impl World {
             KeyEvent::Reserved(msg_id, until) if until.is_after(now) => Some(msg_id),
             _ => None,
         };
-        self.events(queue, key).filter_map(reserving).max()
+        self.events(queue, |other| are_copies(key, other)).filter_map(reserving).max()
     }
 
     /// Whether a key prevents a redrive or a move into the queue.
@@ -353,14 +396,38 @@ impl World {
         self.copies(queue, key).next().is_some() || self.reserved_by(queue, key, now).is_some()
     }
 
-    /// Whether a newer copy is queued, or has finished since the key's last redrive.
+    /// Whether a newer copy is queued or has finished, unless the message is half done.
     pub(super) fn has_newer_copy(&self, message: &Message) -> bool {
+        let mut newer = self.queued(message.id.0).filter(|m| m.id > message.id);
+        let is_queued = newer.any(|copy| message.yields_to(copy.key));
+        !message.has_left_key && (is_queued || self.has_finished_copy(message))
+    }
+
+    /// Whether a newer copy has finished, and no dead letter that is older than that copy has been retried since.
+    pub(super) fn has_finished_copy(&self, message: &Message) -> bool {
         let Id(queue, msg_id) = message.id;
+        let mut lowest_redriven = i64::MAX;
         // A send takes its ID before it waits for the key, so a higher ID may have finished before it got the key.
-        let start = [KeyEvent::Redriven, KeyEvent::Sent(msg_id)];
-        let mut events = self.events(queue, message.key).take_while(|event| !start.contains(event));
-        self.copies(queue, message.key).any(|copy| copy.id > message.id)
-            || events.any(|event| matches!(event, KeyEvent::Finished(newer) if newer > msg_id))
+        let events = self.events(queue, |key| message.yields_to(key));
+        for event in events.take_while(|event| *event != KeyEvent::Sent(msg_id)) {
+            match event {
+                KeyEvent::Redriven(redriven) => lowest_redriven = lowest_redriven.min(redriven),
+                KeyEvent::Finished(newer) if msg_id < newer && newer <= lowest_redriven => return true,
+                _ => {}
+            }
+        }
+        false
+    }
+
+    /// The older copy that is in flight or half done.
+    pub(super) fn unfinished_copy(&self, message: &Message, now: Span) -> Option<&Message> {
+        let mut older = self.copies(message.id.0, message.key).filter(|copy| copy.id < message.id);
+        older.find(|copy| !copy.observed.holds_key && (copy.has_left_key || copy.is_in_flight(now)))
+    }
+
+    /// How many cancelled messages keep a slot in the lane of `message`.
+    pub(super) fn kept_slot_ct(&self, message: &Message) -> usize {
+        self.slots.iter().filter(|(id, slot)| id.0 == message.id.0 && Some(slot.lane) == message.lane).count()
     }
 
     pub(super) fn state(&self, message: &Message, now: Span) -> State {
@@ -375,6 +442,8 @@ impl World {
             State::Expired
         } else if self.has_newer_copy(message) {
             State::Superseded
+        } else if message.observed.follows_copy && self.unfinished_copy(message, now).is_some() {
+            State::Following
         } else {
             State::Ready
         }

@@ -25,7 +25,7 @@ async fn predicates_use_the_partial_and_expression_indexes() {
     let s = Session::with_queue("{}").await;
     s.run("SET enable_seqscan = off; SET enable_bitmapscan = off").await;
     for (index, rest) in [
-        ("_q_unique", "m.unique_key = 'k' AND vtq._holds_key(m)"),
+        ("_q_held", "m.unique_key = 'k' AND vtq._holds_key(m)"),
         ("_q_arrivals", "vtq._is_arriving(m) ORDER BY m.arrives_at, m.msg_id LIMIT 1"),
         (
             "_q_lanes",

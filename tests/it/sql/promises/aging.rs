@@ -1,4 +1,4 @@
-//! Priority: strict between levels, but what has been ready longer than the queue's aging goes first.
+//! Priority: strict between levels, but one read in four begins with the messages that have been ready longer than the queue's aging.
 
 use serde_json::json;
 
@@ -20,6 +20,11 @@ async fn refill(s: &Session) {
         ]), priority => 10)",
     )
     .await;
+}
+
+/// Makes every read one of those that begin with the aged messages.
+async fn lead_with_aged(s: &Session) {
+    s.rewrite("\"_q.claim\"", "random() < 0.25", "true").await;
 }
 
 /// Lets time pass for all that is in the queue.
@@ -48,9 +53,10 @@ async fn work(s: &Session) -> i64 {
 async fn full_priority_does_not_starve_lower_ones() {
     let s = flooded(r#"{"priorities": [10, 0], "aging": "10 min"}"#).await;
     let mut done = 0;
+    s.run("SELECT setseed(0.5)").await;
 
-    // A minute a round: the low level waits for ten rounds, and then each takes ten of it.
-    for round in 1..=20 {
+    // A minute a round: the low level waits for ten rounds, and then a quarter of them take ten of it.
+    for round in 1..=100 {
         pass(&s, "61 s").await;
         refill(&s).await;
         let low = work(&s).await;
@@ -59,6 +65,19 @@ async fn full_priority_does_not_starve_lower_ones() {
     }
 
     assert_eq!(done, 100);
+}
+
+#[tokio::test]
+async fn aged_backlog_leaves_most_reads_to_urgent_messages() {
+    let s = Session::with_queue(r#"{"priorities": [10, 0]}"#).await;
+    s.run("SELECT vtq.send_batch('q', array_fill('0'::jsonb, '{200}'))").await;
+    pass(&s, "2 h").await;
+    s.run("SELECT vtq.send_batch('q', array_fill('1'::jsonb, '{200}'), priority => 10), setseed(0.5)").await;
+
+    let reads = "SELECT count(*) FILTER (WHERE r.priority = 0) FROM generate_series(1, 200) AS n, vtq.read('q', n * interval '1 min') AS r";
+    let aged_ct = s.value::<i64>(reads).await;
+
+    assert!((25..=75).contains(&aged_ct), "{aged_ct}");
 }
 
 #[tokio::test]
@@ -85,7 +104,9 @@ async fn aged_priority_with_the_oldest_message_is_read_first() {
     }
 
     let expected = ["0/5", "0/4", "9/3", "5/2", "9/0", "5/0"];
-    assert_eq!(s.values::<String>("SELECT message #>> '{}' FROM vtq.peek('q', 9)").await, expected);
+    let by_priority = ["9/3", "9/0", "5/2", "5/0", "0/5", "0/4"];
+    assert_eq!(s.values::<String>("SELECT message #>> '{}' FROM vtq.peek('q', 9)").await, by_priority);
+    lead_with_aged(&s).await;
     assert_eq!(s.values::<String>("SELECT message #>> '{}' FROM vtq.read('q', '1 min', 9)").await, expected);
 }
 
@@ -100,10 +121,12 @@ async fn single_reads_deliver_aged_messages_oldest_first() {
         .await;
     }
 
+    lead_with_aged(&s).await;
     for hours in (2..=7).rev() {
-        let peeked = s.values::<String>("SELECT message #>> '{}' FROM vtq.peek('q')").await;
-        assert_eq!(s.values::<String>("SELECT message #>> '{}' FROM vtq.read('q')").await, peeked);
-        assert_eq!(peeked, [hours.to_string()]);
+        assert_eq!(
+            s.values::<String>("SELECT message #>> '{}' FROM vtq.read('q')").await,
+            [hours.to_string()]
+        );
     }
 }
 
@@ -113,6 +136,7 @@ async fn read_position_applies_only_to_its_priority() {
     s.run("SELECT vtq.send_batch('q', '{1,2,3}', priority => 0); SELECT vtq.send_batch('q', '{4,5}', priority => 1)").await;
     s.run("UPDATE vtq.q SET ready_at = ready_at - '2 h'::interval, vt = vt - '2 h'::interval WHERE priority = 0").await;
 
+    lead_with_aged(&s).await;
     // As a worker does: it was handed 1 of the low level, and then 2, 4.
     assert_eq!(s.read(1).await, [1]);
     let read = "SELECT r.msg_id FROM (SELECT ready_at, msg_id FROM vtq.q WHERE msg_id = 1) AS f,
@@ -127,6 +151,7 @@ async fn aging_counts_from_when_a_message_is_due() {
         .await;
     // Sent long ago, with a delay that has just ended.
     s.run("UPDATE vtq.q SET enqueued_at = enqueued_at - '9 h'::interval").await;
+    lead_with_aged(&s).await;
 
     assert_eq!(s.read(1).await, [2]);
 }

@@ -284,7 +284,7 @@ async fn a_batch_needs_no_archive() {
 }
 
 #[tokio::test]
-async fn a_unique_key_that_is_taken_adds_no_member_and_removes_none() {
+async fn a_unique_key_that_is_taken_leaves_its_message_in_its_own_batch() {
     let s = session("{}").await;
     let (first, second) = (create(&s).await, create(&s).await);
     s.run(&add(first, ", unique_key => 'a'")).await;
@@ -293,11 +293,11 @@ async fn a_unique_key_that_is_taken_adds_no_member_and_removes_none() {
     s.run(&add(second, ", unique_key => 'a', on_conflict => 'replace'")).await;
     s.run("SELECT vtq.send('q', '1', unique_key => 'a', on_conflict => 'replace')").await;
 
-    assert_eq!([status(&s, first).await, status(&s, second).await], ["open 1 0 0 0", "open 0 0 0 0"]);
+    assert_eq!([status(&s, first).await, status(&s, second).await], ["open 1 0 0 0", "open 1 0 0 0"]);
     assert_eq!(s.value::<Value>("SELECT headers FROM vtq.read('q')").await, json!({"vtq_batch_id": first}));
     s.run("SELECT vtq.fail('q', 1, 1, 'failed', '1 h')").await;
     s.run(&add(second, ", unique_key => 'a', on_conflict => 'replace'")).await;
-    assert_eq!([status(&s, first).await, status(&s, second).await], ["open 0 0 0 1", "open 1 0 0 0"]);
+    assert_eq!([status(&s, first).await, status(&s, second).await], ["open 0 0 0 1", "open 1 0 0 1"]);
 }
 
 #[tokio::test]

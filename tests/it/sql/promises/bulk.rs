@@ -52,8 +52,9 @@ async fn group_continues_after_its_cancelled_messages() {
     assert_eq!(s.read(9).await, [1]);
 
     s.run(r#"SELECT vtq.cancel_all('q', '{"message": 1}'), vtq.cancel_all('q', '{"message": 2}')"#).await;
+    s.run("SELECT vtq.ack_one('q', 1, 1)").await;
     assert_eq!(s.read(9).await, [3]);
-    s.run(r#"SELECT vtq.cancel_all('q', '{"group_key": "g"}', 2)"#).await;
+    s.run(r#"SELECT vtq.cancel_all('q', '{"group_key": "g"}', 2), vtq.ack_one('q', 3, 1)"#).await;
 
     assert_eq!(s.read(9).await, [5]);
 }
@@ -65,7 +66,7 @@ async fn locked_message_does_not_block_cancelling_others() {
     let worker = s.another().await;
     worker.run("BEGIN; SELECT FROM vtq.q WHERE msg_id = 2 FOR UPDATE").await;
 
-    let done = batch(&s, "cancel_all('q', '{}')").await;
+    let done = batch(&s, "cancel_all('q', '{}', 1000)").await;
 
     assert_eq!(done, json!({"cancelled": 2, "locked": 1, "last_msg_id": 3}));
     worker.run("DELETE FROM vtq.q; COMMIT").await;
@@ -82,8 +83,8 @@ async fn run_now_all_affects_only_messages_that_are_not_due() {
     )
     .await;
 
-    let timeouts = batch(&s, r#"run_now_all('q', '{"error_class": "Timeout"}')"#).await;
-    let others = batch(&s, "run_now_all('q', '{}')").await;
+    let timeouts = batch(&s, r#"run_now_all('q', '{"error_class": "Timeout"}', 1000)"#).await;
+    let others = batch(&s, "run_now_all('q', '{}', 1000)").await;
 
     assert_eq!(timeouts, json!({"due": 1, "locked": 0, "last_msg_id": 1}));
     assert_eq!(others, json!({"due": 2, "locked": 0, "last_msg_id": 3}));
@@ -138,5 +139,24 @@ async fn filter_for_archived_messages_is_rejected() {
         assert!(
             s.refusal(&format!("SELECT vtq.{call}('q', '{{}}', 0)")).await.starts_with("22023 qty 0 is not")
         );
+    }
+}
+
+#[tokio::test]
+async fn bulk_operations_without_qty_take_every_match() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.create_queue('other'), vtq.send_batch('q', array_fill('1'::jsonb, '{25}'), delay => '1 h')").await;
+    for function in ["run_now_all", "move_all", "cancel_all"] {
+        s.rewrite(function, "coalesce(qty, 10000)", "coalesce(qty, 10)").await;
+    }
+
+    assert_eq!(
+        s.row("SELECT due, last_msg_id FROM vtq.run_now_all('q', '{}')").await,
+        json!({"due": 25, "last_msg_id": null})
+    );
+    assert_eq!(s.value::<i64>("SELECT moved FROM vtq.move_all('q', 'other', '{}')").await, 25);
+    assert_eq!(s.value::<i64>("SELECT cancelled FROM vtq.cancel_all('other', '{}')").await, 25);
+    for queue in ["q", "other"] {
+        assert_eq!(s.values::<i64>(&format!("SELECT message_ct FROM vtq.acts('{queue}')")).await, [25]);
     }
 }

@@ -255,22 +255,22 @@ async fn acknowledged_child_with_incomplete_records_is_not_taken_for_deleted() {
 }
 
 #[tokio::test]
-async fn deleted_dead_letter_is_dropped_and_a_deleted_queued_member_has_succeeded() {
+async fn deleted_members_and_dead_letters_are_dropped() {
     let s = session("{}").await;
     let purge_and_undo =
         "SELECT vtq.dlq_purge_all('q', '{}'); SELECT vtq.undo('q', (SELECT max(act) FROM vtq.acts('q')))";
     for (statements, expected) in [
         ("DELETE FROM vtq.q_dlq".to_owned(), "ended 0 3 0 1"),
-        ("DELETE FROM vtq.q_dlq; DELETE FROM vtq.q".to_owned(), "ended 0 3 0 1"),
-        ("DELETE FROM vtq.q; SELECT vtq.batch_finish(); DELETE FROM vtq.q_dlq".to_owned(), "ended 0 3 0 1"),
-        ("SELECT vtq.dlq_purge('q', older_than => '0'); DELETE FROM vtq.q".to_owned(), "ended 0 3 0 1"),
+        ("DELETE FROM vtq.q_dlq; DELETE FROM vtq.q".to_owned(), "ended 0 1 0 3"),
+        ("DELETE FROM vtq.q; SELECT vtq.batch_finish(); DELETE FROM vtq.q_dlq".to_owned(), "ended 0 1 0 3"),
+        ("SELECT vtq.dlq_purge('q', older_than => '0'); DELETE FROM vtq.q".to_owned(), "ended 0 1 0 3"),
         (format!("{purge_and_undo}; DELETE FROM vtq.q_dlq"), "ended 0 3 0 1"),
-        ("DELETE FROM vtq.q; SELECT vtq.drop_queue('q'), vtq.create_queue('q')".to_owned(), "ended 0 3 0 1"),
+        ("DELETE FROM vtq.q; SELECT vtq.drop_queue('q'), vtq.create_queue('q')".to_owned(), "ended 0 1 0 3"),
         (
             "DELETE FROM vtq.q_dlq; SELECT vtq.drop_queue('q'), vtq.create_queue('q')".to_owned(),
             "ended 0 1 0 3",
         ),
-        ("SELECT vtq.redrive_all('q'); DELETE FROM vtq.q".to_owned(), "succeeded 0 4 0 0"),
+        ("SELECT vtq.redrive_all('q'); DELETE FROM vtq.q".to_owned(), "ended 0 1 0 3"),
     ] {
         assert!(!follow_ups(&s).await.contains(&"success".to_owned()));
         let batch = running_batch(&s).await;

@@ -13,6 +13,10 @@ mod batches;
 #[cfg(feature = "all-tests")]
 mod bulk;
 #[cfg(feature = "all-tests")]
+mod bulk_retry;
+#[cfg(feature = "all-tests")]
+mod cancelled_keys;
+#[cfg(feature = "all-tests")]
 mod causes;
 mod clock_steps;
 #[cfg(feature = "all-tests")]
@@ -57,6 +61,8 @@ mod health;
 mod ids;
 #[cfg(feature = "all-tests")]
 mod inline;
+#[cfg(feature = "all-tests")]
+mod key_kinds;
 #[cfg(feature = "all-tests")]
 mod keys;
 mod lanes;
@@ -108,6 +114,8 @@ mod rename;
 #[cfg(feature = "all-tests")]
 mod repeated_calls;
 #[cfg(feature = "all-tests")]
+mod replacements;
+#[cfg(feature = "all-tests")]
 mod reschedule;
 #[cfg(feature = "all-tests")]
 mod resend;
@@ -122,6 +130,8 @@ mod search;
 #[cfg(feature = "all-tests")]
 mod search_pages;
 mod send;
+#[cfg(feature = "all-tests")]
+mod skipped_members;
 pub(super) mod steps;
 pub(super) mod steps_after_failure;
 mod sweep;

@@ -86,3 +86,20 @@ async fn invalid_ids_are_rejected() {
     assert_eq!(s.code("SELECT vtq.resend('missing', '{1}')").await, "VT001");
     assert_eq!(outcomes(&s, "").await.len(), 0);
 }
+
+#[tokio::test]
+async fn resent_message_keeps_its_exclusive_key_and_its_retry_settings() {
+    for key in ["'card'", "NULL"] {
+        let s = Session::with_queue("{}").await;
+        s.run(&format!(
+            r#"SELECT vtq.send('q', '1', exclusive_key => {key}, max_attempts => 1, policy => '{{"timeout": 7}}');
+            SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q'); SELECT vtq.resend('q', '{{1}}')"#
+        ))
+        .await;
+
+        let kept = format!(
+            "SELECT (exclusive_key, max_attempts, policy -> 'timeout') IS NOT DISTINCT FROM ({key}, 1, '7') FROM vtq.q"
+        );
+        assert!(s.value::<bool>(&kept).await, "{key}");
+    }
+}

@@ -364,7 +364,7 @@ async fn send_does_not_supersede_a_suspended_job() {
 }
 
 #[tokio::test]
-async fn undo_does_not_restore_a_key_that_a_suspension_dropped() {
+async fn undo_does_not_restore_a_key_that_a_suspension_has_released() {
     let s = Session::with_queue("{}").await;
     s.run(
         "SELECT vtq.create_queue('other'), vtq.send('q', '1', unique_key => 'k', unique_until => 'started')",
@@ -375,11 +375,11 @@ async fn undo_does_not_restore_a_key_that_a_suspension_dropped() {
 
     s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
-    assert_eq!((s.count("vtq.q").await, s.count("vtq.q WHERE unique_key IS NULL").await), (1, 1));
+    assert_eq!((s.count("vtq.q").await, s.count("vtq.q WHERE is_key_free").await), (1, 1));
 }
 
 #[tokio::test]
-async fn undo_of_a_retry_does_not_restore_a_key_that_a_suspension_dropped() {
+async fn undo_of_a_retry_does_not_restore_a_key_that_a_suspension_has_released() {
     for (target, argument) in [("q", "NULL"), ("other", "'other'")] {
         let s = Session::with_queue("{}").await;
         s.run("SELECT vtq.create_queue('other'), vtq.send('q', '1', unique_key => 'k', unique_until => 'started')")
@@ -393,7 +393,7 @@ async fn undo_of_a_retry_does_not_restore_a_key_that_a_suspension_dropped() {
 
         s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
-        assert_eq!(s.count("vtq.q_dlq WHERE unique_key IS NULL").await, 1, "{target}");
+        assert_eq!(s.count("vtq.q_dlq WHERE unique_until = 'released'").await, 1, "{target}");
     }
 }
 

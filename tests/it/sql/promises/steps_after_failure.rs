@@ -305,14 +305,14 @@ async fn children_that_are_repaired_before_the_handler_waits_have_succeeded() {
 }
 
 #[tokio::test]
-async fn signal_by_key_skips_a_dead_letter_that_has_given_up_its_key() {
+async fn signal_by_key_finds_a_dead_letter_that_has_released_its_key() {
     let s = running(", unique_key => 'order 7', unique_until => 'started'").await;
     s.run("SELECT vtq.dead_letter('q', 1, 1)").await;
 
     let outcome: Value =
         s.value("SELECT to_jsonb(outcome) FROM vtq.signal_by_key('q', 'order 7', 'paid')").await;
 
-    assert_eq!(outcome, "unknown");
+    assert_eq!(outcome, "stored");
 }
 
 #[tokio::test]

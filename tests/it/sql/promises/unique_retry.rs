@@ -316,7 +316,9 @@ async fn redrive_all_skips_key_conflicts_and_counts_them() {
     });
     assert_eq!(
         notice.as_deref(),
-        Some(r#"5 dead letters of queue "q" were not retried: another message has their unique_key or ID"#)
+        Some(
+            r#"5 dead letters of queue "q" were not retried: they have expired, or another message has or has completed their unique_key"#
+        )
     );
 }
 

@@ -106,7 +106,7 @@ pub(super) async fn resume(
 pub(super) fn skipped(taken: u64) -> String {
     match taken {
         0 => String::new(),
-        _ => format!("; {taken} skipped: another message has the unique key or the id"),
+        _ => format!("; {taken} skipped: expired, replaced by a newer success, or the unique key is in use"),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Turns the flags of `vtq send` into the library's options.
 
-use vtq::{OnConflict, SendOptions, UniqueUntil, Vtq};
+use vtq::{OnConflict, SendOptions, UniqueScope, UniqueUntil, Vtq};
 
 use crate::args::header::headers;
 use crate::args::send::{self, KeyArgs, OptionArgs};
@@ -39,6 +39,12 @@ pub(super) fn options(args: &OptionArgs) -> anyhow::Result<SendOptions> {
 pub(super) fn keys(mut options: SendOptions, args: &KeyArgs) -> SendOptions {
     if let Some(key) = &args.unique_key {
         options = options.unique_key(key);
+    }
+    if let Some(scope) = args.unique_scope {
+        options = options.unique_scope(match scope {
+            send::UniqueScope::Kind => UniqueScope::Kind,
+            send::UniqueScope::Queue => UniqueScope::Queue,
+        });
     }
     if let Some(until) = args.unique_until {
         options = options.unique_until(match until {

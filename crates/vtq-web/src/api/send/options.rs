@@ -32,6 +32,7 @@ pub(super) struct SendOptions {
     expires_at: Option<DateTime<Utc>>,
     /// The message is not retried after this time.
     retry_until: Option<DateTime<Utc>>,
+    unique_scope: Option<UniqueScope>,
     unique_until: Option<UniqueUntil>,
     /// How long the unique key stays in use after the message succeeds.
     #[schema(minimum = 0)]
@@ -45,6 +46,14 @@ pub(super) struct SendOptions {
     keep_result_seconds: Option<f64>,
     /// Adds the message to this batch.
     pub(super) batch_id: Option<i64>,
+}
+
+/// Whether a unique key applies to the messages of one kind, or to all of the queue. Default: `kind`.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum UniqueScope {
+    Kind,
+    Queue,
 }
 
 /// When a unique key is released.
@@ -102,6 +111,10 @@ impl SendOptions {
     pub(super) fn convert(&self) -> Result<vtq::SendOptions, Problem> {
         use vtq::SendOptions as To;
         let timeout = optional_seconds("timeout_seconds", self.timeout_seconds)?;
+        let unique_scope = self.unique_scope.map(|scope| match scope {
+            UniqueScope::Kind => vtq::UniqueScope::Kind,
+            UniqueScope::Queue => vtq::UniqueScope::Queue,
+        });
         let unique_until = self.unique_until.map(|until| match until {
             UniqueUntil::Done => vtq::UniqueUntil::Done,
             UniqueUntil::Started => vtq::UniqueUntil::Started,
@@ -120,6 +133,7 @@ impl SendOptions {
         to = set(to, timeout.map(|limit| (limit > Duration::ZERO).then_some(limit)), To::timeout);
         to = set(to, self.expires_at, To::expires_at);
         to = set(to, self.retry_until, To::retry_until);
+        to = set(to, unique_scope, To::unique_scope);
         to = set(to, unique_until, To::unique_until);
         to = set(to, optional_seconds("unique_for_seconds", self.unique_for_seconds)?, To::unique_for);
         to = set(to, on_conflict, To::on_conflict);

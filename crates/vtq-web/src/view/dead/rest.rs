@@ -64,7 +64,7 @@ pub(super) fn progress(data: &PageData<'_>, redrive: &Redrive, visitor: &Visitor
             (turn(&format!("{} retried", pluralize(status.sent, "message"))))
             (new_error::sentence(redrive, visitor))
             @if status.taken > 0 {
-                p { (view::were(status.taken)) " skipped, because queued messages are using the same unique keys." }
+                p { (view::were(status.taken)) " skipped, because they have expired, a newer copy has succeeded, or their unique keys are in use." }
             }
             (try_again(data, redrive, visitor))
         },

@@ -6,7 +6,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::{Map, Value};
 
 use super::headers::Headers;
-use super::key::{Keys, OnConflict, UniqueUntil};
+use super::key::{Keys, OnConflict, UniqueScope, UniqueUntil};
 use super::options::SendOptions;
 use super::outgoing::Outgoing;
 use crate::error::Result;
@@ -85,6 +85,7 @@ pub(crate) fn given_options(options: &SendOptions) -> impl Iterator<Item = (&'st
         ("timeout", options.timeout.map(|limit| limit.map_or("none".into(), seconds))),
         ("expires_at", options.expires_at.map(time)),
         ("retry_until", options.retry_until.map(time)),
+        ("unique_scope", options.unique_scope.map(UniqueScope::text).map(Value::from)),
         ("unique_until", options.unique_until.map(UniqueUntil::text).map(Value::from)),
         ("unique_for", options.unique_for.map(seconds)),
         ("on_conflict", options.on_conflict.map(OnConflict::text).map(Value::from)),

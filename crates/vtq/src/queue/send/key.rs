@@ -2,6 +2,25 @@
 
 use crate::message::MessageId;
 
+/// The messages to which a unique key applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UniqueScope {
+    /// Those of the same kind, and those without a kind.
+    Kind,
+    /// All messages of the queue. Use it if jobs of several kinds share a key on purpose.
+    Queue,
+}
+
+impl UniqueScope {
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Self::Kind => "kind",
+            Self::Queue => "queue",
+        }
+    }
+}
+
 /// When a unique key is released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -28,9 +47,8 @@ impl UniqueUntil {
 pub enum OnConflict {
     /// Do not send the message.
     Skip,
-    /// Replace the payload and headers of the existing message, which keeps its position. With a delay, it becomes due
-    /// that long from now. If the existing message is running, nothing is changed or sent. If it is waiting for a retry,
-    /// it is superseded.
+    /// Replace the payload and headers of the existing message, and each of its times that the send specifies. If it is
+    /// running, the new message runs after it. If it is waiting for a retry, it is superseded.
     Replace,
     /// Fail with [`ErrorKind::KeyTaken`](crate::ErrorKind::KeyTaken). In a batch, no message is sent.
     Error,

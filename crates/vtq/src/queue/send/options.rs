@@ -5,7 +5,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde_json::{Map, Value};
 
-use super::key::{Keys, OnConflict, UniqueUntil};
+use super::key::{Keys, OnConflict, UniqueScope, UniqueUntil};
 use crate::error::Result;
 use crate::message::{BatchId, payload};
 use crate::queue::backoff::Backoff;
@@ -27,6 +27,7 @@ pub struct SendOptions {
     pub(super) expires_at: Option<DateTime<Utc>>,
     pub(super) retry_until: Option<DateTime<Utc>>,
     pub(crate) keys: Keys,
+    pub(super) unique_scope: Option<UniqueScope>,
     pub(super) unique_until: Option<UniqueUntil>,
     pub(super) unique_for: Option<Duration>,
     pub(super) on_conflict: Option<OnConflict>,
@@ -116,8 +117,14 @@ impl SendOptions {
         self
     }
 
+    /// Sets the messages to which the unique key applies. Default: [`Kind`](UniqueScope::Kind).
+    pub fn unique_scope(mut self, scope: UniqueScope) -> Self {
+        self.unique_scope = Some(scope);
+        self
+    }
+
     /// Sets when the unique key is released. Default: [`Done`](UniqueUntil::Done), or [`Started`](UniqueUntil::Started)
-    /// when debouncing ([`OnConflict::Replace`] with a delay).
+    /// with [`OnConflict::Replace`].
     pub fn unique_until(mut self, until: UniqueUntil) -> Self {
         self.unique_until = Some(until);
         self
@@ -196,6 +203,7 @@ impl SendOptions {
             expires_at: self.expires_at.or(defaults.expires_at),
             retry_until: self.retry_until.or(defaults.retry_until),
             keys: self.keys.or(defaults.keys),
+            unique_scope: self.unique_scope.or(defaults.unique_scope),
             unique_until: self.unique_until.or(defaults.unique_until),
             unique_for: self.unique_for.or(defaults.unique_for),
             on_conflict,
@@ -207,7 +215,7 @@ impl SendOptions {
 
     /// Removes the options that the database rejects if no message has a unique key.
     pub(crate) fn remove_unique_options(&mut self) {
-        (self.unique_until, self.unique_for) = (None, None);
+        (self.unique_scope, self.unique_until, self.unique_for) = (None, None, None);
         (self.on_conflict, self.max_wait) = (None, None);
     }
 
@@ -217,6 +225,7 @@ impl SendOptions {
         [&self.keys.unique, &self.keys.group, &self.keys.exclusive].iter().all(|key| key.is_none())
             && durations.iter().all(Option::is_none)
             && self.retry_until.is_none()
+            && self.unique_scope.is_none()
             && self.unique_until.is_none()
             && self.on_conflict.is_none()
             && self.batch_id.is_none()

@@ -30,6 +30,7 @@ pub(crate) async fn publish<C: Driver>(
     let what = format!("publish to topic `{topic}`");
     let all_keys = || messages.iter().map(|message| &message.keys).chain([&options.keys]);
     let has_unique_options = options.unique_until.is_some()
+        || options.unique_scope.is_some()
         || options.unique_for.is_some()
         || options.on_conflict.is_some()
         || options.max_wait.is_some();

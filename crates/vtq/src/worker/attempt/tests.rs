@@ -22,6 +22,7 @@ fn events(location: Location) -> Vec<(Duration, Event)> {
         Event::Excused(GRACE),
         renewed(LeaseState::Held, false),
         renewed(LeaseState::Interrupted, false),
+        renewed(LeaseState::Cancelled, false),
         renewed(LeaseState::Settled, false),
         renewed(LeaseState::Settled, true),
         renewed(LeaseState::Gone, false),
@@ -162,7 +163,7 @@ impl Observed {
         {
             match lease {
                 // The start of a handler in another process may not be reported yet.
-                LeaseState::Interrupted => {
+                LeaseState::Interrupted | LeaseState::Cancelled => {
                     check(!actions.lose && self.cancelled.is_some(), "an interruption keeps the lease")?
                 }
                 LeaseState::Settled if self.has_started || !may_have_expired => check(

@@ -77,7 +77,7 @@ async fn extend(
     for ((attempt, with_start), lease) in attempts.iter().zip(states) {
         let mut deliveries = shared.deliveries();
         let Some(held) = deliveries.get_mut(queue, attempt.lease) else { continue };
-        if matches!(lease, LeaseState::Held | LeaseState::Interrupted) {
+        if matches!(lease, LeaseState::Held | LeaseState::Interrupted | LeaseState::Cancelled) {
             (held.leased_at, held.leased_for) = (asked_at, duration);
         }
         let event = Event::Renewed {

@@ -53,6 +53,11 @@ impl Check<'_> {
             BatchEvent::Cancelled
         };
         self.after.batch_events.extend([(batch, event), (batch, BatchEvent::Sealed)]);
+        for (_, event) in self.before.batch_events.iter().filter(|(id, _)| *id == batch) {
+            if let BatchEvent::Awaits(n) = *event {
+                self.after.batch_events.push((batch, BatchEvent::StopsAwaiting(n)));
+            }
+        }
     }
 
     /// Whether a call may fail with this SQLSTATE because of its batch.

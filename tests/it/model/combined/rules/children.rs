@@ -91,6 +91,7 @@ impl Check<'_> {
         if self.after.messages.remove(&id).is_none() {
             return Ok(());
         }
+        self.keep_slot(message)?;
         if let Some(operation) = operation {
             self.save(operation, message, None);
         }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::jobs::{Job, StepState, kind};
 use super::super::step::{Item, Send};
-use super::super::world::{Id, Lane, Message, Payload, Queue, World};
+use super::super::world::{Id, Message, Payload, Queue, World};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -56,9 +56,7 @@ impl Check<'_> {
         };
         let is_free = self.may_see(|world| !world.is_key_in_use(self.queue, original.key, self.now));
         ensure!(is_free, "{id} was resent although its key is in use");
-        // The archive does not store an exclusive key.
-        let lane = original.lane.filter(|lane| matches!(lane, Lane::Group(_)));
-        let item = Item { n: original.payload.n + offset, key: original.key, lane };
+        let item = Item { n: original.payload.n + offset, key: original.key, lane: original.lane };
         let mut message = self.new_message(&Send::default(), &item, new_id);
         message.payload.patch = original.payload.patch;
         self.enqueue(message, &[]);
@@ -74,6 +72,7 @@ impl Check<'_> {
         let mut copy = Message { id, job, payload: Payload { n, ..original.payload }, ..original.clone() };
         (copy.batch, copy.key, copy.lane, copy.swept_lease) = (None, None, None, None);
         (copy.frees_key_at_start, copy.reserves_key, copy.is_redrive_undone) = (false, false, false);
+        copy.has_left_key = false;
         self.after.messages.insert(id, copy);
         for (name, step) in self.before.steps_of(original.job) {
             let mut step = step.clone();

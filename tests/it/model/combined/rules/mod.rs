@@ -18,6 +18,7 @@ mod bulk;
 mod by_id;
 mod children;
 mod copies;
+mod held_keys;
 mod orphans;
 mod paced;
 mod queue;
@@ -133,6 +134,8 @@ impl<'a> Check<'a> {
         }
         self.accept_sweeps(&[])?;
         self.compare_rows()?;
+        self.compare_slots()?;
+        self.check_replacements()?;
         self.record_archived();
         self.record_former(has_result);
         self.check_ended_children()?;
@@ -220,12 +223,13 @@ impl<'a> Check<'a> {
             self.statement.call,
             Call::Send(_) | Call::Batch(..) | Call::MoveAll { .. } | Call::Handle { .. }
         ) {
-            self.after.batch_events.extend(message.batch.map(|batch| (batch, BatchEvent::Returned)));
+            let batches = self.after.batches_of(&message);
+            self.after.batch_events.extend(batches.into_iter().map(|batch| (batch, BatchEvent::Returned)));
         }
         (message.is_dead, message.lease) = (false, None);
         message.waits_for.clear();
         message.observed.stage = Stage::Arriving;
-        message.observed.holds_key = message.key.is_some();
+        message.observed.holds_key = message.key.is_some() && !message.has_left_key;
         for id in behind {
             let earlier = &mut self.message_mut(*id).position;
             if earlier.joins_at == message.position.joins_at {
@@ -283,7 +287,8 @@ impl<'a> Check<'a> {
     fn complete(&mut self, message: &Message) {
         self.after.former.insert(message.id, Former { job: message.job, result: Some(Value::Null) });
         self.after.messages.remove(&message.id);
-        self.after.batch_events.extend(message.batch.map(|batch| (batch, BatchEvent::Succeeded)));
+        let batches = self.after.batches_of(message);
+        self.after.batch_events.extend(batches.into_iter().map(|batch| (batch, BatchEvent::Succeeded)));
         self.record_key_event(message, KeyEvent::Finished(message.id.1));
         if message.reserves_key {
             self.record_key_event(message, KeyEvent::Reserved(message.id.1, self.now.plus(UNIQUE_FOR)));

@@ -45,7 +45,9 @@ impl Check<'_> {
         let target = paced.redrive.target(queue);
         let has_work = |world: &World| {
             let is_due = |m: &&Message| {
-                paced.redrive.filter.matches(m) && m.dead_at.is_some_and(|at| paced.started_at.is_after(at))
+                paced.redrive.filter.matches(m)
+                    && !self.is_outdated(world, m, &paced.redrive)
+                    && m.dead_at.is_some_and(|at| paced.started_at.is_after(at))
             };
             paced.left_ct > 0
                 && world.dead(queue).filter(is_due).any(|m| !world.is_key_in_use(target, m.key, self.now))

@@ -39,7 +39,9 @@ impl Check<'_> {
         ensure!(left.is_empty() || !self.is_alone, "the purge has left {}", left[0]);
         // A truncation also removes the rows that a snapshot hides.
         if self.is_alone || !self.visibility.has_snapshot {
-            self.check_count(&self.rows[0], removed.len())?;
+            // It counts rows, among them those that only keep a slot.
+            let slots = self.changes.slots.iter().filter(|(id, exists)| id.0 == self.queue && !**exists);
+            self.check_count(&self.rows[0], removed.len() + slots.count())?;
         }
         self.after.messages.retain(|id, _| !removed.contains(id));
         let batches =

@@ -65,6 +65,9 @@ impl Check<'_> {
         ensure!(self.may_have_seen(is_ready) || self.may_see(is_ready), "{id} was delivered while {state:?}");
         match message.lane {
             Some(Lane::Group(_)) => {
+                let is_free = self.may_see(|world| world.kept_slot_ct(message) == 0)
+                    || self.changes.slots.values().any(|exists| !exists);
+                ensure!(is_free, "{id} was delivered while a cancelled message of its group may be running");
                 let mut passed = self.after.predecessors(message);
                 if let Some(first) =
                     passed.find(|m| self.must_see(m) && !self.after.state(m, self.now).is_final())
@@ -114,7 +117,17 @@ impl Check<'_> {
         let is_admission_full = admitted_lanes.len() >= LANES_PER_ADMISSION;
         for message in world.queued(self.queue).filter(|m| state(m) == State::Ready) {
             let is_deliverable = match message.lane {
-                None => !has_removed || !self.before.has_newer_copy(message),
+                // A concurrent removal of its older copy may not have woken it.
+                _ if message.observed.is_held_back => false,
+                // A sweep frees these slots for the next read.
+                _ if world.kept_slot_ct(message) > 0 || self.before.kept_slot_ct(message) > 0 => false,
+                _ if world
+                    .lane_of(message)
+                    .any(|m| m.observed.is_held_back || state(m) == State::Following) =>
+                {
+                    false
+                }
+                None => !has_removed || self.before.state(message, self.now) == State::Ready,
                 _ if is_admission_full && world.lane_of(message).any(is_arriving) => false,
                 _ if skips_lanes || !repairs && world.lane_of(message).any(|m| state(m).is_final()) => false,
                 Some(Lane::Exclusive(_)) => {

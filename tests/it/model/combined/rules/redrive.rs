@@ -1,8 +1,8 @@
 //! The rules for dead letters: every kind of redrive, and the purge.
 
 use super::super::order::Position;
-use super::super::step::{Filter, Redrive, RedriveFunction, Restart, operation_id};
-use super::super::world::{Id, KeyEvent, Message};
+use super::super::step::{Call, Filter, Redrive, RedriveFunction, Restart, operation_id};
+use super::super::world::{Id, KeyEvent, Message, World, are_copies};
 use super::{Check, Verdict};
 
 impl<'a> Check<'a> {
@@ -17,6 +17,11 @@ impl<'a> Check<'a> {
             ensure!(is_selected, "{id} was redriven, but does not match the filter");
             let is_free = self.may_see(|world| !world.is_key_in_use(target, message.key, self.now));
             ensure!(is_free, "{id} was redriven although its key is in use");
+            let is_family = matches!(self.statement.call, Call::RedriveFamily { .. });
+            ensure!(
+                is_family || self.may_have_seen(|world| !self.is_outdated(world, message, redrive)),
+                "{id} was retried in bulk although it has expired or a newer copy has succeeded"
+            );
             let Some(new_id) = self.changes.inserted_with(target, message.payload.n) else {
                 return Err(format!("{id} was lost in the redrive"));
             };
@@ -25,7 +30,7 @@ impl<'a> Check<'a> {
             let copy = self.redriven(message, new_id, redrive);
             // In another queue, the message has a new ID, so no earlier copy is newer.
             if !redrive.to_other_queue {
-                self.record_key_event(&copy, KeyEvent::Redriven);
+                self.record_key_event(&copy, KeyEvent::Redriven(id.1));
             }
             self.enqueue(copy, &added);
             added.push(new_id);
@@ -56,8 +61,10 @@ impl<'a> Check<'a> {
             }
             _ => true,
         };
-        let matching: Vec<&Message> =
-            self.before.dead(self.queue).filter(|m| redrive.filter.matches(m)).filter(has_step).collect();
+        let matching = self.before.dead(self.queue).filter(|m| redrive.filter.matches(m)).filter(has_step);
+        let (outdated, matching): (Vec<&Message>, Vec<&Message>) =
+            matching.partition(|m| self.is_outdated(self.before, m, redrive));
+        self.situations.extend((!outdated.is_empty()).then_some("outdated_dead_letter"));
         ensure!(removed.len() <= redrive.qty, "the call redrove too many messages");
         if !self.is_alone {
             return Ok(());
@@ -65,8 +72,7 @@ impl<'a> Check<'a> {
 
         // Of several dead letters with one key, the one with the lowest ID is redriven.
         let free = matching.iter().filter(|m| !self.before.is_key_in_use(target, m.key, self.now));
-        let is_first =
-            |m: &&&Message| m.key.is_none() || matching.iter().all(|o| o.key != m.key || o.id >= m.id);
+        let is_first = |m: &&&Message| matching.iter().all(|o| !are_copies(o.key, m.key) || o.id >= m.id);
         let expected: Vec<Id> = free.filter(is_first).map(|m| m.id).collect();
         let actual: Vec<Id> = removed.iter().map(|m| m.id).collect();
         let is_expected = if matching.len() <= redrive.qty {
@@ -76,6 +82,14 @@ impl<'a> Check<'a> {
         };
         ensure!(is_expected, "the call redrove {actual:?} instead of {expected:?}");
         Ok(())
+    }
+
+    /// Whether a bulk retry must skip a dead letter whose key is free.
+    pub(super) fn is_outdated(&self, world: &World, dead: &Message, redrive: &Redrive) -> bool {
+        let due = self.now.plus(redrive.delay.unwrap_or(0));
+        let is_expired = dead.expires_at.is_some_and(|deadline| deadline <= due.to);
+        let is_overwritten = (dead.frees_key_at_start || dead.has_left_key) && world.has_finished_copy(dead);
+        redrive.function != RedriveFunction::One && (is_expired || is_overwritten)
     }
 
     fn redriven(&mut self, dead: &Message, id: Id, redrive: &Redrive) -> Message {

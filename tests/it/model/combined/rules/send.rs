@@ -2,7 +2,7 @@
 
 use super::super::jobs::Job;
 use super::super::step::{Item, MAX_WAIT, Send};
-use super::super::world::{BatchEvent, Id, KeyEvent, Message, Observed, Payload, Span, Stage};
+use super::super::world::{BatchEvent, Id, KeyEvent, Message, Observed, Payload, Span, Stage, are_copies};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -38,6 +38,9 @@ impl Check<'_> {
                 self.record_key_event(&message, KeyEvent::Sent(id.1));
                 self.enqueue(message, &sent);
                 sent.push(id);
+                if send.on_conflict == Some("replace") {
+                    self.check_follows(id)?;
+                }
                 continue;
             }
             ensure!(send.on_conflict != Some("error"), "the duplicate of {id} was not rejected");
@@ -49,8 +52,12 @@ impl Check<'_> {
                 !m.is_in_flight(self.now) && !self.may_see(|world| !world.has_newer_copy(m))
             });
             ensure!(!is_obsolete, "the send was merged into {id}, which never runs");
+            if let Some(batch) = send.batch {
+                self.await_holder(batch, id);
+            }
             if outcome == "replaced" {
                 self.replace(send, item, id)?;
+                self.check_follows(id)?;
             } else {
                 let has_key = self.may_see(|world| {
                     world.copies(self.queue, item.key).any(|copy| copy.id == id)
@@ -62,9 +69,19 @@ impl Check<'_> {
         Ok(())
     }
 
+    /// The batch of a skipped member counts the message that has its key.
+    fn await_holder(&mut self, batch: i64, id: Id) {
+        let holder =
+            self.after.get_queued(id).filter(|holder| !self.after.batches_of(holder).contains(&batch));
+        if let Some(n) = holder.map(|holder| holder.job.n) {
+            self.after.batch_events.extend([(batch, BatchEvent::Added), (batch, BatchEvent::Awaits(n))]);
+            self.situations.push("awaited_holder");
+        }
+    }
+
     pub(super) fn may_reject_send(&self, send: &Send) -> bool {
         let is_duplicate = |(index, item): (usize, &Item)| {
-            item.key.is_some() && send.items[..index].iter().any(|earlier| earlier.key == item.key)
+            send.items[..index].iter().any(|earlier| are_copies(earlier.key, item.key))
                 || self.expected_outcome(send, item).0 == "skipped"
         };
         send.on_conflict == Some("error")
@@ -99,7 +116,7 @@ impl Check<'_> {
     pub(super) fn new_message(&mut self, send: &Send, item: &Item, id: Id) -> Message {
         self.after.batch_events.extend(send.batch.map(|batch| (batch, BatchEvent::Added)));
         let due = self.now.plus(send.delay.unwrap_or(0));
-        let is_debounce = send.on_conflict == Some("replace") && send.delay.is_some();
+        let replaces = send.on_conflict == Some("replace");
         let has_key = item.key.is_some();
         Message {
             id,
@@ -109,7 +126,8 @@ impl Check<'_> {
             dead_at: None,
             batch: send.batch,
             key: item.key,
-            frees_key_at_start: has_key && send.unique_until.map_or(is_debounce, |until| until == "started"),
+            frees_key_at_start: has_key && send.unique_until.map_or(replaces, |until| until == "started"),
+            has_left_key: false,
             reserves_key: has_key && send.has_unique_for,
             lane: item.lane,
             position: self.new_position(due),
@@ -129,6 +147,8 @@ impl Check<'_> {
                 unstarted_ct: 0,
                 stage: Stage::Arriving,
                 holds_key: has_key,
+                follows_copy: false,
+                is_held_back: false,
             },
         }
     }
@@ -136,11 +156,15 @@ impl Check<'_> {
     fn replace(&mut self, send: &Send, item: &Item, id: Id) -> Verdict {
         let now = self.now;
         let is_replaceable =
-            self.after.get_queued(id).is_some_and(|m| m.key == item.key && m.lease.is_none());
+            self.after.get_queued(id).is_some_and(|m| are_copies(m.key, item.key) && m.lease.is_none());
         ensure!(is_replaceable, "{id} was replaced, but has been delivered or has another key");
         let job = self.after.messages[&id].job;
         ensure!(!self.after.has_begun(job), "{id} has a new payload, but keeps its steps");
+        let [expires_at, retry_until] =
+            [send.expires_in, send.retries_for].map(|hours| self.statement.deadline(send, hours));
         let message = self.message_mut(id);
+        message.expires_at = expires_at.or(message.expires_at);
+        message.retry_until = retry_until.or(message.retry_until);
         message.payload = Payload { n: item.n, patch: 0 };
         message.has_max_wait |= send.has_max_wait;
         let Some(delay) = send.delay else { return Ok(()) };

@@ -158,7 +158,7 @@ impl Check<'_> {
             "{id} stays queued although it has a newer copy"
         );
         // A snapshot may hide a newer copy, so the key stays free.
-        let takes_key = message.key.is_some() && !self.visibility.has_snapshot;
+        let takes_key = message.key.is_some() && !message.has_left_key && !self.visibility.has_snapshot;
         let message = self.message_mut(id);
         message.lease = None;
         message.observed.holds_key |= takes_key;

@@ -243,9 +243,7 @@ impl<'a> Check<'a> {
         });
         let due = dues.into_iter().reduce(Span::earlier).filter(|due| due.is_after(now)).unwrap_or(now);
         let suspended = self.message_mut(id);
-        if !message.observed.holds_key {
-            (suspended.key, suspended.frees_key_at_start, suspended.reserves_key) = (None, false, false);
-        }
+        suspended.has_left_key = message.key.is_some() && !message.observed.holds_key;
         let expected = if deadline.is_some_and(|deadline| deadline <= now.to) {
             self.dead_letter(id);
             "dead"
@@ -301,15 +299,22 @@ impl<'a> Check<'a> {
         Ok(())
     }
 
-    /// A key names its holder, or else the newest queued message or dead letter that has it.
+    /// A key names its holder, or else the newest queued message or dead letter that has it. A replacement that waits
+    /// yields to its older copy.
     pub(super) fn signal_by_key(&mut self, key: u8, name: Name, value: i64) -> Verdict {
         let (queue, row) = (self.queue, &self.rows[0]);
         let id = row["msg_id"].as_i64().map(|msg_id| Id(queue, msg_id));
         let is_named = |world: &World| {
             let copies = world.messages.values().filter(|m| m.id.0 == queue && m.key == Some(key));
-            // A dead letter has given up a key that a read releases.
-            let copies = copies.filter(|m| !(m.is_dead && m.frees_key_at_start));
-            copies.max_by_key(|m| (!m.is_dead, !m.is_dead && m.observed.holds_key, m.id)).map(|m| m.id) == id
+            let newest = copies.max_by_key(|m| (!m.is_dead, !m.is_dead && m.observed.holds_key, m.id));
+            match newest.filter(|m| {
+                !m.is_dead && m.observed.follows_copy && world.unfinished_copy(m, self.now).is_some()
+            }) {
+                Some(waiting) => {
+                    id.is_some_and(|id| id < waiting.id && world.copies(queue, Some(key)).any(|m| m.id == id))
+                }
+                None => newest.map(|m| m.id) == id,
+            }
         };
         ensure!(self.may_have_seen(is_named), "the signal by key has chosen the wrong message\n{row}");
         let Some(id) = id else {
@@ -360,13 +365,12 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// A job that has been suspended is due when it is moved or restored, and has no key that a read would release.
+    /// A job that has been suspended is due when it is moved or restored, and leaves a key that a read would release.
     pub(super) fn resume_if_suspended(&mut self, id: Id) {
         if self.after.steps_of_all_runs(self.after.messages[&id].job).any(|(_, step)| step.was_awaited) {
             let resumed = self.message_mut(id);
             if resumed.frees_key_at_start {
-                (resumed.key, resumed.frees_key_at_start, resumed.reserves_key) = (None, false, false);
-                resumed.observed.holds_key = false;
+                (resumed.has_left_key, resumed.observed.holds_key) = (true, false);
             }
             self.make_due(id);
         }

@@ -1,7 +1,7 @@
 //! The rules of an undo: which messages it restores, and in which state.
 
 use super::super::step::operation_id;
-use super::super::world::{Id, Message, Saved, World};
+use super::super::world::{Id, Lease, Message, Saved, Stage, World, are_copies};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -66,6 +66,14 @@ impl Check<'_> {
                 self.after.messages.insert(*id, Message { is_redrive_undone, ..saved.message });
             } else {
                 self.enqueue(saved.message, &[]);
+                // A handler that has not stopped still has the slot, as after an interruption.
+                if let Some(slot) = self.before.slots.get(id).filter(|_| self.changes.slots.contains_key(id))
+                {
+                    let message = self.message_mut(*id);
+                    message.lease = Some(Lease { has_started: true, is_interrupted: true, ..slot.lease });
+                    message.observed.holds_key &= !message.frees_key_at_start;
+                    message.observed.stage = Stage::Head;
+                }
             }
             self.resume_if_suspended(*id);
         }
@@ -92,10 +100,14 @@ impl Check<'_> {
     fn is_key_restorable(&self, world: &World, operation: i64, message: &Message) -> bool {
         let queue = message.id.0;
         let is_newer_saved = world.saved.iter().any(|((saved_by, id), saved)| {
-            *saved_by == operation && id.0 == queue && *id > message.id && saved.message.key == message.key
+            *saved_by == operation
+                && id.0 == queue
+                && *id > message.id
+                && are_copies(saved.message.key, message.key)
         });
         message.is_dead
             || message.key.is_none()
+            || message.has_left_key
             || !(is_newer_saved
                 || world.has_newer_copy(message)
                 || world.copies(queue, message.key).any(|copy| copy.observed.holds_key)

@@ -12,6 +12,10 @@ class LimitedJob < NoteJob
     limits_concurrency to: 2, key: :all, on_conflict: :discard
   end
 
+  class AlsoDiscarding < self
+    limits_concurrency to: 2, key: :all, group: "LimitedJob::Discarding", on_conflict: :discard
+  end
+
   class Reading < self
     limits_concurrency key: :all, group: "disk"
   end
