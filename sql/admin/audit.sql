@@ -52,7 +52,7 @@ COMMENT ON FUNCTION vtq.audit_log(text, text, text, bigint, timestamptz, bigint,
 CREATE OR REPLACE FUNCTION vtq._audit_write(entries jsonb)
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF current_setting('transaction_read_only')::boolean OR NOT has_any_column_privilege('vtq._audit', 'INSERT') THEN

@@ -1,11 +1,11 @@
--- Compares what an application declares with what is stored. The last writer wins, so these functions only report.
+-- Compares what an application declares with what is stored. sql/admin/manifests.sql and holds.sql act on the result.
 --
 -- They exchange values as a JSON object whose keys come from vtq._declared_object. Each member has "type" (queue, option,
--- subscription or schedule), "queue", "name" and "value". The value is null for an object that does not exist.
+-- subscription, schedule or handler), "queue", "name" and "value". The value is null for an object that does not exist.
 
 -- vtq._declared_values: the values that an application declares.
 --   manifest   queues, subscriptions and schedules as in docs/internals/protocol.md, without patterns. A schedule with
---              only a name and a queue is about to be removed
+--              only a name and a queue is about to be removed. "handlers" has the queue or pattern and the kind of each job
 CREATE OR REPLACE FUNCTION vtq._declared_values(manifest jsonb)
 RETURNS jsonb
 LANGUAGE sql
@@ -25,6 +25,9 @@ AS $$
         UNION ALL
         SELECT 'schedule', s ->> 'queue', s ->> 'name', CASE WHEN s ? 'cron' THEN vtq._schedule_value(vtq._declared_schedule(s)) END
         FROM jsonb_array_elements(manifest -> 'schedules') AS s
+        UNION ALL
+        SELECT 'handler', h ->> 'queue', h ->> 'kind', jsonb '{}'
+        FROM jsonb_array_elements(manifest -> 'handlers') AS h
     ) AS d (type, queue, name, value)
 $$;
 
@@ -66,6 +69,7 @@ BEGIN
                 WHEN 'subscription' THEN (
                     SELECT vtq._delivery_value(s) FROM vtq._subscription AS s
                     WHERE s.queue = d.queue AND s.pattern = split_part(d.name, ' ', 1) AND vtq._subscription_name(s) = d.name
+                        AND s.held_since IS NULL
                 )
                 WHEN 'schedule' THEN schedules -> d.name
             END
@@ -101,9 +105,11 @@ BEGIN
         ORDER BY d.queue, d.type, d.name
     LOOP
         IF may_write THEN
-            INSERT INTO vtq._declaration (queue, type, name, value, declared_at)
+            INSERT INTO vtq._declaration AS m (queue, type, name, value, declared_at)
             VALUES (item.queue, item.type, item.name, item.value, clock_timestamp())
-            ON CONFLICT ON CONSTRAINT _declaration_pk DO UPDATE SET value = excluded.value, declared_at = excluded.declared_at;
+            ON CONFLICT ON CONSTRAINT _declaration_pk DO UPDATE
+            SET value = excluded.value, declared_at = excluded.declared_at,
+                replaced = (array_remove(array_prepend(m.value, m.replaced), excluded.value))[:20];
         END IF;
         old_value := previous #> ARRAY[item.object, 'value'];
         CONTINUE WHEN old_value IS NULL OR vtq._is_same_value(old_value, item.value);
@@ -120,15 +126,24 @@ BEGIN
                 vtq._value_differences(old_value, item.value, '%s from %s to %s')
             )
         END;
-        PERFORM vtq._audit_write(jsonb_build_array(jsonb_build_object(
-            'actor', session_user, 'actor_type', 'role', 'action', 'declare', 'queue', item.queue, 'msg_ids', '[]'::jsonb,
-            'details', jsonb_build_object('change', says), 'retention', 90 * 86400
-        )))
-        WHERE may_write AND NOT is_queue_new;
+        PERFORM vtq._audit_declaration(item.queue, says) WHERE may_write AND NOT is_queue_new;
         RETURN NEXT;
     END LOOP;
     PERFORM vtq._forget_declarations() WHERE may_write;
 END;
+$$;
+
+-- vtq._audit_declaration: records a change that an application's declarations have caused.
+--   writes   vtq._audit, if the session may
+CREATE OR REPLACE FUNCTION vtq._audit_declaration(queue text, says text)
+RETURNS boolean
+LANGUAGE sql
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT vtq._audit_write(jsonb_build_array(jsonb_build_object(
+        'actor', session_user, 'actor_type', 'role', 'action', 'declare', 'queue', queue, 'msg_ids', '[]'::jsonb,
+        'details', jsonb_build_object('change', says), 'retention', 90 * 86400
+    )))
 $$;
 
 -- vtq._forget_declarations: deletes the old marks of schedules and subscriptions that no longer exist.
@@ -153,14 +168,16 @@ AS $$
     ))
 $$;
 
--- vtq._record_worker_declarations: stores what the code of a worker declares.
---   writes   vtq._worker
+-- vtq._record_worker_declarations: stores what the code of a worker declares, and checks the holds in its queues.
+--   writes   vtq._worker, and as vtq._review_holds
 CREATE OR REPLACE FUNCTION vtq._record_worker_declarations(worker_id text, declared jsonb)
 RETURNS void
 LANGUAGE sql
 SET search_path = pg_catalog
 AS $$
-    UPDATE vtq._worker AS w SET declared = $2 WHERE w.worker_id = $1
+    UPDATE vtq._worker AS w SET declared = $2 WHERE w.worker_id = $1;
+    SELECT vtq._try_review_holds($2, $2);
+    SELECT vtq._try_review_holds($2, NULL);
 $$;
 
 -- vtq._deployment_time: how long the stored values and the running code may differ during a deployment.
@@ -209,7 +226,7 @@ DECLARE
 BEGIN
     s.cron := coalesce(every, s.cron);
     s.timezone := coalesce(CASE WHEN every IS NULL THEN s.timezone END, 'UTC');
-    s.missed := coalesce(s.missed, CASE WHEN every IS NULL THEN 'skip' ELSE 'once' END);
+    s.missed := coalesce(s.missed, vtq._default_missed());
     s.missed_cap := coalesce(s.missed_cap, 100);
     s.grace := coalesce(s.grace, '1 min');
     s.message := (entry ->> 'payload')::jsonb;

@@ -23,7 +23,7 @@ DECLARE
     report jsonb := '{"ran": true, "partitions_dropped": 0, "attempts_removed": 0, "dead_removed": 0, "compaction": "failed"}';
     errors jsonb := '{}';
     is_owner boolean;
-    steps text[] := '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,sleepers,tables}';
+    steps text[] := '{ids,archive_partitions,dlq_retention,results,priorities,batches,backlog,sleepers,holds,tables}';
     step text;
     checked_at timestamptz;
 BEGIN
@@ -117,6 +117,8 @@ BEGIN
             PERFORM vtq._sample_backlog(queue);
         WHEN 'sleepers' THEN
             PERFORM vtq._expire_sleepers(queue);
+        WHEN 'holds' THEN
+            PERFORM vtq._review_holds(ARRAY[queue], NULL);
         WHEN 'tables' THEN
             IF is_owner THEN
                 RETURN vtq._maintain_tables(queue, errors);

@@ -301,12 +301,12 @@ BEGIN
         },
         {
             "name": "_subscription", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
-            "subscriber": "read", "subject": "subscriptions",
+            "subscriber": "read", "subject": "subscriptions", "owner_writes": "maintenance",
             "grants": [
                 {"to": ["plan"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
                 {"to": ["send", "send_unique", "operate", "read"], "privileges": ["SELECT"]}
             ],
-            "lifetime": "One row per subscription."
+            "lifetime": "One row per subscription, including those that are held."
         },
         {
             "name": "_declaration", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
@@ -329,6 +329,7 @@ BEGIN
         },
         {
             "name": "_audit", "queue_column": "queue_name", "flush": "keep", "subscriber": "read",
+            "owner_writes": "maintenance",
             "grants": [{"to": ["serve"], "privileges": ["SELECT", "INSERT", "DELETE"]}],
             "ids": [{"column": "id", "sequence": "_audit_ids"}],
             "lifetime": "A server that writes entries deletes those that are past their retention."

@@ -211,13 +211,15 @@ BEGIN
         IF has_table_privilege('vtq._subscription', 'SELECT') THEN
             -- As in vtq._publish, a recipient may be renamed or dropped until its table is locked.
             LOOP
-                queues := ARRAY(SELECT DISTINCT s.queue FROM vtq._subscription AS s WHERE routing_key ~ s.regex);
+                queues := ARRAY(SELECT DISTINCT s.queue FROM vtq._subscription AS s WHERE s.held_since IS NULL AND routing_key ~ s.regex);
                 EXIT WHEN queues <@ locked;
                 PERFORM vtq._lock_tables(queues);
                 locked := queues;
             END LOOP;
             dropped := ARRAY(SELECT q.name FROM unnest(queues) AS q (name) WHERE NOT vtq._outlives_snapshot(q.name));
-            subscribed := ARRAY(SELECT s.queue FROM vtq._subscription AS s WHERE s.pgmq_name IS NULL AND routing_key ~ s.regex);
+            subscribed := ARRAY(
+                SELECT s.queue FROM vtq._subscription AS s WHERE s.pgmq_name IS NULL AND s.held_since IS NULL AND routing_key ~ s.regex
+            );
         END IF;
     END IF;
     RETURN QUERY

@@ -16,8 +16,9 @@ SET IntervalStyle = iso_8601
 AS $$
     SELECT coalesce(jsonb_agg(jsonb_build_object(
         'replaced_at', replaced_at, 'next_at', schedule.next_at, 'cron', schedule.cron, 'timezone', schedule.timezone,
-        'missed', schedule.missed, 'missed_cap', schedule.missed_cap,
-        -- Every run during a pause is missed, however recent it is.
+        'missed_cap', schedule.missed_cap,
+        -- Every run during a pause is missed, however recent it is, and only the policy `all` sends it.
+        'missed', CASE WHEN schedule.paused_until > replaced_at AND schedule.missed <> 'all' THEN 'skip' ELSE schedule.missed END,
         'grace', CASE WHEN schedule.paused_until > replaced_at THEN interval '0' ELSE schedule.grace END,
         'send', jsonb_build_object(
             'queue', schedule.queue, 'message', schedule.message, 'headers', schedule.headers, 'delay', schedule.delay,

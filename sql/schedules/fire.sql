@@ -93,6 +93,7 @@ BEGIN
         CASE WHEN vtq._interval_seconds(e.cron) IS NULL THEN e.cron ELSE '@yearly' END,
         e.timezone,
         CASE
+            WHEN s.pause_end IS NOT NULL THEN 'skip'
             WHEN e.missed <> 'skip' OR NOT isfinite(e.next_at) OR e.next_at >= started - e.grace THEN e.missed
             -- It has failed, or it was paused.
             WHEN e.due_at <> e.next_at OR greatest(e.resumed_at, e.paused_until) >= e.next_at THEN e.missed
@@ -153,7 +154,8 @@ $$;
 --   skipped_ct  how many runs are skipped. For an interval, the database computes these three arguments. Any tick
 --               then only means that the caller has not found the run missed
 --   returns  the runs that this call sent, with their msg_ids. No rows if another worker was first, or if the schedule
---            has changed meanwhile. A run that the unique key skips has no row, and is counted in overlap_ct
+--            has changed meanwhile. A run that the unique key skips has no row, and is counted in overlap_ct.
+--            Nor has a run that was sent under another name: see vtq._share_run
 --   writes   vtq.<queue>, vtq._tick, vtq._schedule, vtq._result
 --   index    primary keys
 --   raises   as vtq.send and vtq._fire_as_owner
@@ -193,6 +195,7 @@ BEGIN
         FROM vtq._schedule AS s
         WHERE s.name = _fire.name
             AND s.revision = _fire.revision
+            AND s.held_since IS NULL
             AND vtq._first_run(s.next_at, s.backlog) = coalesce(seen_next_at, '-infinity')
             AND (s.paused_until IS NULL OR s.paused_until <= started OR seen_next_at IS NULL)
         FOR UPDATE SKIP LOCKED;
@@ -205,6 +208,7 @@ BEGIN
         pause_end := vtq._unhandled_pause_end(stored, started);
         IF pause_end IS NOT NULL THEN
             schedule.grace := interval '0';
+            schedule.missed := 'skip';
         ELSIF schedule.missed = 'skip' AND cardinality(ticks) > 0 THEN
             schedule.missed := 'once';
         END IF;
@@ -234,6 +238,7 @@ BEGIN
         -- After the clock was set back, a run that counted as missed is due again.
         DELETE FROM vtq._tick AS t WHERE t.name = schedule.name AND t.tick_at = tick AND t.msg_id IS NULL;
         CONTINUE WHEN EXISTS (SELECT FROM vtq._tick AS t WHERE t.name = schedule.name AND t.tick_at = tick);
+        CONTINUE WHEN schedule.code IS NOT NULL AND vtq._share_run(schedule, tick);
         run := vtq._send_run(schedule, tick);
         INSERT INTO vtq._tick (name, tick_at, queue, msg_id, sent_at, reason, is_tracked)
         VALUES (

@@ -49,8 +49,10 @@ SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT p.ended_at + interval '1 microsecond'
     FROM (SELECT greatest(schedule.paused_until, schedule.resumed_at)) AS p (ended_at)
-    WHERE schedule.missed = 'skip' AND schedule.backlog = '[]' AND isfinite(schedule.next_at)
-        AND schedule.next_at <= p.ended_at AND p.ended_at < at - schedule.grace
+    WHERE schedule.missed <> 'all' AND schedule.backlog = '[]' AND isfinite(schedule.next_at)
+        AND schedule.next_at <= p.ended_at
+        -- The policy `once` would send the latest run at once, so it cannot wait for the grace period to end.
+        AND p.ended_at < CASE schedule.missed WHEN 'skip' THEN at - schedule.grace ELSE at END
 $$;
 
 -- vtq._locked_queues: the tables of schema vtq in which a send would wait for a lock.

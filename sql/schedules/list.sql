@@ -2,7 +2,8 @@
 
 -- vtq.schedule_list_v2: the schedules, in order of name.
 --   returns  each definition and its progress. state: active · paused · failing: see error · new: no worker has picked
---            it up yet · ended: it has no further runs. next_at: null if it is new or ended
+--            it up yet · ended: it has no further runs · held: its application no longer declares it
+--            next_at: null if it is new, ended or held
 --            overlap_ct: the runs that its unique key has skipped · last_overlap_at: the scheduled time of the last one
 --            message, headers: null for a role with only the grant `read` or `operate`
 --   index    none: it returns the entire table
@@ -49,13 +50,14 @@ BEGIN
     RETURN QUERY
     SELECT s.name,
         CASE
+            WHEN s.held_since IS NOT NULL THEN 'held'
             WHEN s.paused_until > at THEN 'paused'
             WHEN s.error IS NOT NULL THEN 'failing'
             WHEN s.next_at = '-infinity' THEN 'new'
             WHEN s.next_at = 'infinity' THEN 'ended'
             ELSE 'active'
         END,
-        s.cron, s.timezone, s.queue, CASE WHEN isfinite(s.next_at) THEN s.next_at END,
+        s.cron, s.timezone, s.queue, CASE WHEN isfinite(s.next_at) AND s.held_since IS NULL THEN s.next_at END,
         s.last_tick_at, s.last_sent_at, s.last_msg_id, s.sent_ct, s.skipped_ct, s.missed, s.missed_cap, s.grace,
         CASE WHEN s.paused_until > at THEN s.paused_until END,
         CASE WHEN s.paused_until > at THEN s.pause_reason END,

@@ -8,7 +8,7 @@
 --   message       any JSON but SQL null
 --   timezone      the IANA time zone of the expression; default UTC
 --   missed        the policy for runs that were not sent in time: skip; once, one message for all of them;
---                 or all, one message each. The default is skip for cron, and once for an interval
+--                 or all, one message each. The default is once
 --   missed_cap    how many of the newest missed runs `all` sends: 1 to 1000, default 100
 --   grace         how late a run can be before it counts as missed: 1 s to 36500 days, default 1 min
 --   headers .. policy   as in vtq.send
@@ -16,7 +16,7 @@
 --   unique_key    a run is skipped while a queued message has this key, such as the previous run
 --   group_key, exclusive_key   as in vtq.send: a run waits for the previous one
 --   returns  true if it is new. A replaced schedule keeps its pause and its counts. It also keeps its next run if cron
---            and timezone are unchanged
+--            and timezone are unchanged. Its hold ends, and it is not held again unless a manifest declares it
 --   writes   vtq._schedule; NOTIFY vtq__schedule
 --   raises   VT001, 22023
 -- If cron or timezone changes while runs are due, the previous definition moves to the column backlog, because only a
@@ -61,7 +61,7 @@ BEGIN
         timezone := 'UTC';
     END IF;
     IF missed = 'default' THEN
-        missed := CASE WHEN every IS NULL THEN 'skip' ELSE 'once' END;
+        missed := vtq._default_missed();
     END IF;
     IF missed IS NULL OR missed NOT IN ('skip', 'once', 'all') THEN
         RAISE EXCEPTION 'missed % is not allowed: it must be skip, once or all', coalesce('"' || left(missed, 80) || '"', 'null')
@@ -123,7 +123,7 @@ BEGIN
             unique_key = schedule_add_v2.unique_key, group_key = schedule_add_v2.group_key,
             exclusive_key = schedule_add_v2.exclusive_key,
             due_at = CASE WHEN s.paused_until > clock_timestamp() THEN s.paused_until ELSE vtq._first_run(next_tick, pending) END,
-            error = NULL, error_at = NULL
+            error = NULL, error_at = NULL, code = NULL, held_since = NULL
         WHERE s.name = schedule_add_v2.name;
     END IF;
     PERFORM pg_notify('vtq__schedule', '');
@@ -202,7 +202,7 @@ COMMENT ON FUNCTION vtq.schedule_remove(text) IS 'Removes a schedule, but not th
 --   returns  true if it was running, false if it was already paused (reason and until are replaced)
 --   writes   vtq._schedule
 --   raises   VT006; 22023 if until is in the past
--- Runs during the pause are missed, and the schedule's `missed` policy applies to them.
+-- Runs during the pause are skipped, unless the schedule's `missed` policy is all.
 CREATE OR REPLACE FUNCTION vtq.schedule_pause(
     name text,
     reason text DEFAULT NULL,
@@ -226,7 +226,8 @@ BEGIN
         PERFORM vtq._no_schedule(name);
     END IF;
     UPDATE vtq._schedule AS s
-    SET revision = DEFAULT, paused_until = until, pause_reason = reason, due_at = until
+    SET revision = DEFAULT, paused_until = until, pause_reason = reason,
+        due_at = CASE WHEN s.held_since IS NULL THEN until ELSE 'infinity' END
     WHERE s.name = schedule_pause.name;
     RETURN was_running;
 END;
@@ -254,7 +255,8 @@ BEGIN
         PERFORM vtq._no_schedule(name);
     END IF;
     UPDATE vtq._schedule AS s
-    SET revision = DEFAULT, paused_until = NULL, pause_reason = NULL, due_at = vtq._first_run(s.next_at, s.backlog),
+    SET revision = DEFAULT, paused_until = NULL, pause_reason = NULL,
+        due_at = CASE WHEN s.held_since IS NULL THEN vtq._first_run(s.next_at, s.backlog) ELSE 'infinity' END,
         resumed_at = CASE WHEN was_paused THEN clock_timestamp() ELSE coalesce(s.paused_until, s.resumed_at) END
     WHERE s.name = schedule_resume.name;
     PERFORM pg_notify('vtq__schedule', '');
@@ -262,7 +264,7 @@ BEGIN
 END;
 $$;
 
-COMMENT ON FUNCTION vtq.schedule_resume(text) IS 'Resumes a paused schedule. Its missed policy determines whether missed runs are skipped or sent.';
+COMMENT ON FUNCTION vtq.schedule_resume(text) IS 'Resumes a paused schedule. The runs during the pause are skipped, unless its missed policy is all.';
 
 -- vtq.schedule_run: sends a schedule's message now, in addition to its scheduled runs, even if it is paused.
 --   name     name of the schedule
@@ -298,6 +300,16 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.schedule_run(text) IS 'Sends a schedule''s message now and returns its msg_id. Scheduled runs are not affected.';
+
+-- vtq._default_missed: the policy for missed runs of a schedule that sets none.
+CREATE OR REPLACE FUNCTION vtq._default_missed()
+RETURNS text
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+    SELECT text 'once'
+$$;
 
 -- vtq._check_schedule: rejects an invalid schedule name.
 --   name     the name as given

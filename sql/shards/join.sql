@@ -68,7 +68,7 @@ AS $$
     SELECT jsonb_build_object(
         'defaults', coalesce((SELECT d.options FROM vtq._default AS d), '{}'),
         'queues', coalesce((SELECT jsonb_agg(q ORDER BY q.queue) FROM vtq._queue AS q), '[]'),
-        'subscriptions', coalesce((SELECT jsonb_agg(s) FROM vtq._subscription AS s), '[]')
+        'subscriptions', coalesce((SELECT jsonb_agg(s) FROM vtq._subscription AS s WHERE s.held_since IS NULL), '[]')
     )
 $$;
 

@@ -21,6 +21,8 @@ LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
 #variable_conflict use_variable
+DECLARE
+    was_held boolean;
 BEGIN
     PERFORM vtq._setting(queue);
     PERFORM vtq._check_topic('pattern', pattern);
@@ -45,11 +47,14 @@ BEGIN
         IF FOUND THEN
             RETURN true;
         END IF;
+        SELECT s.held_since IS NOT NULL INTO was_held FROM vtq._subscription AS s
+        WHERE s.queue = queue AND s.pattern = pattern AND s.kind = coalesce(kind, '');
         UPDATE vtq._subscription AS s
-        SET priority = subscribe.priority, max_attempts = subscribe.max_attempts, policy = subscribe.policy, pgmq_name = NULL
+        SET priority = subscribe.priority, max_attempts = subscribe.max_attempts, policy = subscribe.policy, pgmq_name = NULL,
+            is_declared = false, held_since = NULL
         WHERE s.queue = queue AND s.pattern = pattern AND s.kind = coalesce(kind, '');
         IF FOUND THEN
-            RETURN false;
+            RETURN was_held IS TRUE;
         END IF;
     END LOOP;
 END;
@@ -68,12 +73,15 @@ RETURNS boolean
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
+DECLARE
+    was_in_effect boolean;
 BEGIN
     PERFORM vtq._setting(queue);
     PERFORM vtq._check_topic('pattern', pattern);
     DELETE FROM vtq._subscription AS s
-    WHERE s.queue = unsubscribe.queue AND s.pattern = unsubscribe.pattern AND s.kind = coalesce(unsubscribe.kind, '');
-    RETURN FOUND;
+    WHERE s.queue = unsubscribe.queue AND s.pattern = unsubscribe.pattern AND s.kind = coalesce(unsubscribe.kind, '')
+    RETURNING s.held_since IS NULL INTO was_in_effect;
+    RETURN was_in_effect IS TRUE;
 END;
 $$;
 
@@ -104,20 +112,24 @@ BEGIN
     RETURN QUERY
     SELECT s.queue, s.pattern, nullif(s.kind, ''), s.priority, s.max_attempts, s.policy, s.subscribed_at
     FROM vtq._subscription AS s
-    WHERE topic IS NULL OR vtq._matches_topic(s, topic)
+    WHERE s.held_since IS NULL AND (topic IS NULL OR vtq._matches_topic(s, topic))
     ORDER BY s.queue COLLATE "C", s.pattern COLLATE "C", s.kind COLLATE "C";
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.subscriptions(text) IS 'Lists all subscriptions, or those whose pattern matches a topic.';
 
--- vtq._matches_topic: whether the pattern of a row s of vtq._subscription matches a topic.
+-- vtq._matches_topic: whether the pattern of a row s of vtq._subscription matches a topic. A held row matches none.
 -- A session caches only 32 compiled regular expressions, so the cheap tests come first.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._matches_topic(s anyelement, topic text)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    SELECT CASE WHEN NOT starts_with(topic, s.prefix) THEN false WHEN s.prefix = s.pattern THEN topic = s.pattern ELSE topic ~ s.regex END
+    SELECT CASE
+        WHEN NOT starts_with(topic, s.prefix) OR s.held_since IS NOT NULL THEN false
+        WHEN s.prefix = s.pattern THEN topic = s.pattern
+        ELSE topic ~ s.regex
+    END
 $$;
 
 -- vtq._check_topic: rejects an invalid topic or pattern.

@@ -12,7 +12,7 @@ HANDLER = """while read -r _; do echo '{"outcome": "done"}'; done"""
 SETUP = f"""
 CREATE ROLE worker LOGIN;
 SELECT vtq.grant('orders', 'worker', 'work');
-SELECT vtq.schedule_add('customer-' || n, '0 3 29 2 *', 'orders', to_jsonb(n), grace => '{GRACE} s')
+SELECT vtq.schedule_add('customer-' || n, '0 3 29 2 *', 'orders', to_jsonb(n), missed => 'skip', grace => '{GRACE} s')
 FROM generate_series(1, {COUNT}) AS n;
 """
 MAKE_DUE = "UPDATE vtq._schedule SET next_at = t, due_at = t FROM date_trunc('second', now()) AS t"

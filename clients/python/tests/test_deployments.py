@@ -24,7 +24,7 @@ def report(regions: set[str]) -> None: ...
         assert "changed" not in finish(python(url, "-m", "vtq", "migrate", "regions", cwd=tmp_path))
 
 
-def test_late_restart_warns_and_doctor_reports_it(url, db, python, tmp_path):
+def test_late_restart_keeps_the_new_schedule(url, db, python, tmp_path):
     def start(module, hour, worker_count):
         (tmp_path / f"{module}.py").write_text(JOBS.format(hour=hour))
         worker = python(url, "-m", "vtq", "start", module, cwd=tmp_path)
@@ -32,19 +32,13 @@ def test_late_restart_warns_and_doctor_reports_it(url, db, python, tmp_path):
         wait_until(lambda: len(rows(db, declared)) == worker_count)
         return worker
 
-    def notes_later():
-        db.execute("UPDATE vtq._worker SET started_at = now() - interval '16 min'")
-        db.execute("UPDATE vtq._declaration SET declared_at = now() - interval '16 min'")
-        return rows(db, "SELECT says FROM vtq.doctor('{billing}') WHERE object = 'schedule invoice'")
-
+    first = start("old", 1, 1)
+    first.terminate()
+    finish(first)
     new, old = start("new", 2, 1), start("old", 1, 2)
-    assert notes_later() == []
     old.terminate()
 
-    assert 'cron from "0 2 29 2 *" to "0 1 29 2 *"' in finish(old)
-    [(note,)] = notes_later()
-    assert 'cron "0 1 29 2 *" instead of "0 2 29 2 *"' in note
-    finish(python(url, "-m", "vtq", "migrate", "new", cwd=tmp_path))
-    assert notes_later() == []
+    assert "the schedule invoice of queue billing was not updated" in finish(old)
+    assert rows(db, "SELECT cron FROM vtq.schedule_list()") == [("0 2 29 2 *",)]
     new.terminate()
     finish(new)

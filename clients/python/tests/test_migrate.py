@@ -33,7 +33,7 @@ def test_what_was_deleted_from_the_code_is_reported(url, caplog):
     caplog.clear()
     after.migrate()
 
-    assert "--unset max-attempts" in caplog.text and "does not declare: `report`" in caplog.text
+    assert "--unset max-attempts" in caplog.text
 
 
 @pytest.mark.parametrize("options", [{"priority": 1}, {"max_attempts": 0}, {"backoff": {"base": "10m"}}])

@@ -26,7 +26,8 @@ def test_a_schedule_that_is_added_at_run_time_equals_a_declared_one(url, app, db
     arguments = {"tenant": 7, "fee": Decimal("1.50")}
     full = {"timezone": "Asia/Tokyo", "missed": "all", "missed_cap": 3, "grace": timedelta(hours=1), "expires_in": 90}
 
-    for schedule in vtq.Schedule(YEARLY, arguments=arguments), vtq.Schedule(YEARLY, arguments=arguments, **full):
+    for settings in {}, full:
+        schedule = vtq.Schedule(YEARLY, name="report", arguments=arguments, **settings)
         declaring = vtq.App(url)
         job = declaring.job(schedule=schedule, **options)(report)
         declaring.migrate()
@@ -35,6 +36,18 @@ def test_a_schedule_that_is_added_at_run_time_equals_a_declared_one(url, app, db
         assert [job.schedule_remove(db), job.schedule_remove(db)] == [True, False]
         assert [job.schedule_add(db, schedule), job.schedule_add(db, schedule)] == [True, False]
         assert rows(db, stored) == declared
+
+
+def test_a_schedule_for_one_tenant_needs_a_name(app, db):
+    export = app.job(kind="export", queue=["default", "tenant_*"])(lambda tenant=0: None)
+
+    with pytest.raises(ValueError, match="'export' with arguments or a selected queue needs a name"):
+        export.schedule_add(db, vtq.Schedule(YEARLY, arguments={"tenant": 1}))
+    with pytest.raises(ValueError, match="needs a name"):
+        export.in_queue("tenant_a").schedule_add(db, YEARLY)
+
+    assert export.schedule_add(db, YEARLY)
+    assert rows(db, "SELECT name, missed FROM vtq.schedule_list()") == [("export", "once")]
 
 
 def test_each_tenant_can_have_a_schedule_that_commits_with_the_caller(app, db):

@@ -13,7 +13,7 @@ import { KIND_HEADER } from './protocol.js';
 /** A null does not select an argument's default, so this repeats the defaults of the function. */
 const ADD = `SELECT vtq.schedule_add_v2(
   a.name, a.cron, a.queue, a.payload::jsonb, coalesce(a.timezone, 'UTC'),
-  coalesce(a.missed, CASE WHEN a.cron ~* '^ *@every' THEN 'once' ELSE 'skip' END), coalesce(a.missed_cap, 100),
+  coalesce(a.missed, 'default'), coalesce(a.missed_cap, 100),
   make_interval(secs => coalesce(a.grace, 60)), coalesce(a.headers, '{}') || jsonb_build_object('${KIND_HEADER}', a.kind),
   make_interval(secs => a.delay), a.priority, a.max_attempts, a.policy, make_interval(secs => a.expires_in),
   a.unique_key, a.group_key, a.exclusive_key
@@ -30,7 +30,10 @@ export function every(interval: Duration): string {
   return `@every ${seconds('interval', interval)}s`;
 }
 
-/** Adds a schedule for a job, or replaces the one with the same name. Returns whether it is new. */
+/**
+ * Adds a schedule for a job, or replaces the one with the same name. Returns whether it is new.
+ * It needs a name if it has a payload, or if `inQueue` has selected another queue.
+ */
 export async function scheduleAdd<Payload>(
   connection: Connection,
   job: Job<Payload>,
@@ -39,10 +42,22 @@ export async function scheduleAdd<Payload>(
   executorOf(connection);
   const definition: unknown = job;
   if (!(definition instanceof Definition)) throw new TypeError('the second argument of scheduleAdd must be a job');
+  checkName(definition, schedule);
   const [row] = await whenReady(connection, definition.describeSchedule(schedule), (run, entry) =>
     run<{ changed: boolean }>(ADD, [stringify(entry, 'the option', true)]),
   );
   return row?.changed === true;
+}
+
+/** Rejects a schedule that would share the default name with those of other tenants. */
+function checkName(job: Definition, schedule: string | Schedule | undefined): void {
+  const given = typeof schedule === 'string' ? undefined : schedule;
+  if (given?.name !== undefined) return;
+  if (given?.payload !== undefined || job.queue !== job.queues[0]) {
+    throw new TypeError(
+      `a schedule of job ${inspect(job.kind)} with a payload or a selected queue needs a name, because it would replace the job's other schedule without one: pass { cron, name }`,
+    );
+  }
 }
 
 /** Removes a schedule, but not the jobs that it has enqueued. Returns whether it existed. */

@@ -35,7 +35,14 @@ test('a schedule that is added at run time is stored like a declared one, and ru
   }
 
   assert.deepEqual(seen, ['acme', 'acme']);
-  await assert.rejects(scheduleAdd(pool, jobs[0], { cron: YEARLY, payload: {} }), { name: 'PayloadError' });
+  await assert.rejects(scheduleAdd(pool, jobs[0], { name: 'acme', cron: YEARLY, payload: {} }), { name: 'PayloadError' });
+});
+
+test('a schedule for one tenant needs a name', async () => {
+  const job = new App({ databaseUrl }).job('export', { queue: ['default', 'tenant_*'] }, nothing);
+
+  await assert.rejects(scheduleAdd(pool, job, { cron: YEARLY, payload: 'acme' }), /'export' with a payload or a selected queue needs a name/);
+  await assert.rejects(scheduleAdd(pool, job.inQueue('tenant_a'), YEARLY), /needs a name/);
 });
 
 test('a paused queue starts no job until it is resumed, and its metrics say so', async () => {

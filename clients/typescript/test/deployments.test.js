@@ -23,25 +23,17 @@ async function start(context, hour, workerCount) {
   };
   context.after(stop);
   await until(async () => (await rows('SELECT 1 FROM vtq._worker WHERE declared IS NOT NULL')).length === workerCount);
-  return { app, warnings, stop };
+  return { warnings, stop };
 }
 
-async function notesLater() {
-  await rows("UPDATE vtq._worker SET started_at = now() - interval '16 min'");
-  await rows("UPDATE vtq._declaration SET declared_at = now() - interval '16 min'");
-  return rows("SELECT says FROM vtq.doctor() WHERE object = 'schedule invoice'");
-}
-
-test('a late restart warns, and doctor reports it', async (context) => {
+test('a late restart keeps the new schedule', async (context) => {
   await new App({ databaseUrl }).migrate();
-  const current = await start(context, 2, 1);
-  const old = await start(context, 1, 2);
-  assert.deepEqual(await notesLater(), []);
+  await (await start(context, 1, 1)).stop();
+  await start(context, 2, 1);
 
+  const old = await start(context, 1, 2);
   await old.stop();
 
-  assert.match(old.warnings.join(), /cron from "0 2 29 2 \*" to "0 1 29 2 \*"/);
-  assert.match((await notesLater())[0].says, /cron "0 1 29 2 \*" instead of "0 2 29 2 \*"/);
-  await current.app.migrate();
-  assert.deepEqual(await notesLater(), []);
+  assert.match(old.warnings.join(), /the schedule invoice of queue billing was not updated/);
+  assert.deepEqual(await rows('SELECT cron FROM vtq.schedule_list()'), [{ cron: '0 2 29 2 *' }]);
 });

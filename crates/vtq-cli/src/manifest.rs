@@ -1,7 +1,7 @@
 //! The manifest: the queues, job kinds, subscriptions and schedules that an application declares in a language package.
 
 mod jobs;
-mod taken_over;
+mod selection;
 mod undeclared;
 
 use std::time::Duration;
@@ -9,13 +9,14 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use vtq::admin::Declarations;
+use vtq::admin::{Declarations, DeclaredObject};
 use vtq::schedule::{Missed, Schedule};
 use vtq::topic::Subscription;
 use vtq::worker::QueuePattern;
 use vtq::{ErrorKind, KIND_HEADER, Outgoing, QueueOptions, Vtq};
 
 use self::jobs::JobEntry;
+pub(crate) use self::selection::Selection;
 use self::undeclared::Declared;
 
 /// The version of the protocol, which includes the manifest's format.
@@ -170,14 +171,27 @@ impl Manifest {
         if queues.is_empty() && schedules.is_empty() && self.subscriptions.is_empty() {
             return Ok(None);
         }
-        let document = json!({"queues": queues, "subscriptions": self.subscriptions, "schedules": schedules});
+        let handlers: Vec<_> =
+            self.handlers().map(|(queue, kind)| json!({"queue": queue, "kind": kind})).collect();
+        let document = json!({
+            "queues": queues, "subscriptions": self.subscriptions, "schedules": schedules, "handlers": handlers
+        });
         vtq.declarations(&document).await.map(Some)
     }
 
+    /// Returns the queue or pattern and the kind of each job that has a handler.
+    fn handlers(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.queues.iter().flat_map(|entry| entry.kinds.iter().flatten().map(|kind| (&*entry.name, &**kind)))
+    }
+
     /// Creates the queues, and sets their declared options.
-    pub(crate) async fn apply_queues(&self, vtq: &Vtq) -> anyhow::Result<()> {
+    pub(crate) async fn apply_queues(&self, vtq: &Vtq, selection: &Selection) -> anyhow::Result<()> {
         for entry in self.named_queues() {
-            let (queue, options) = (vtq.queue(&entry.name)?, entry.options.clone().unwrap_or_default());
+            let (queue, mut options) = (vtq.queue(&entry.name)?, entry.options.clone().unwrap_or_default());
+            options.retain(|option, _| selection.has_option(&entry.name, option));
+            if options.is_empty() && matches!(selection, Selection::Only(_)) {
+                continue;
+            }
             // This check needs only a worker's privileges, and takes no locks.
             if options.is_empty() && vtq.shards().len() == 1 && queue.options().await.is_ok() {
                 continue;
@@ -188,30 +202,30 @@ impl Manifest {
     }
 
     /// Adds or updates the subscriptions.
-    pub(crate) async fn apply_subscriptions(&self, vtq: &Vtq) -> anyhow::Result<()> {
-        for subscription in &self.subscriptions {
-            vtq.subscribe(&subscription.clone().build()).await?;
+    pub(crate) async fn apply_subscriptions(&self, vtq: &Vtq, selection: &Selection) -> anyhow::Result<()> {
+        for entry in &self.subscriptions {
+            if selection.has_subscription(&entry.queue, &entry.pattern, entry.kind.as_deref()) {
+                vtq.subscribe(&entry.clone().build()).await?;
+            }
         }
         Ok(())
     }
 
-    /// Adds or updates the schedules.
-    pub(crate) async fn apply_schedules(&self, vtq: &Vtq) -> anyhow::Result<()> {
+    /// Adds or updates the schedules. Without `declarations`, they are never held.
+    pub(crate) async fn apply_schedules(
+        &self,
+        vtq: &Vtq,
+        selection: &Selection,
+        declarations: Option<&Declarations>,
+    ) -> anyhow::Result<()> {
+        let code = declarations.map(|declarations| declarations.code.as_str());
         for (ScheduleEntry { name, .. }, schedule) in &self.schedules {
-            vtq.schedule_add(schedule).await.with_context(|| format!("schedule `{name}`"))?;
+            if selection.has_schedule(name) {
+                let schedule = schedule.clone().declared_by(code);
+                vtq.schedule_add(&schedule).await.with_context(|| format!("schedule `{name}`"))?;
+            }
         }
         Ok(())
-    }
-
-    /// Adds or updates the schedules, and describes those that may have belonged to another application.
-    pub(crate) async fn apply_and_report_schedules(&self, vtq: &Vtq) -> anyhow::Result<Vec<String>> {
-        if self.schedules.is_empty() {
-            return Ok(Vec::new());
-        }
-        let before = taken_over::queues(vtq).await?;
-        self.apply_schedules(vtq).await?;
-        let after = taken_over::queues(vtq).await?;
-        Ok(taken_over::report(&before, &after, |queue| self.named_queues().any(|entry| entry.name == queue)))
     }
 
     /// Fails if no send could use the options of a job. Call it after [`apply_queues`](Self::apply_queues).
@@ -219,18 +233,18 @@ impl Manifest {
         jobs::check(&self.jobs, vtq).await
     }
 
-    /// Describes the options, schedules and subscriptions that the application's own queues have, but the manifest does not.
+    /// Describes the options and subscriptions that the application's own queues keep, although the manifest lacks them.
     pub(crate) async fn undeclared(&self, vtq: &Vtq) -> anyhow::Result<Vec<String>> {
         let (handled, subscriptions) = (self.handled_queues()?, self.subscriptions.iter());
         let declared = Declared {
             queues: handled.iter().map(|entry| (&*entry.name, entry.options.as_ref())).collect(),
-            schedules: self.schedules.iter().map(|(entry, _)| entry.name.as_str()).collect(),
+            kinds: self.kinds()?,
             subscriptions: subscriptions
                 .map(|one| (&*one.queue, &*one.pattern, one.kind.as_deref()))
                 .collect(),
         };
         match undeclared::report(&declared, vtq).await {
-            // A role can migrate a current database without the privilege to list its schedules.
+            // A role can migrate a current database without the privilege to list its subscriptions.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(Vec::new()),
             sentences => Ok(sentences?),
         }
@@ -247,6 +261,15 @@ impl Manifest {
     fn named_queues(&self) -> impl Iterator<Item = &QueueEntry> {
         self.queues.iter().filter(|entry| !entry.name.contains('*'))
     }
+}
+
+/// Explains why a manifest may not replace the schedule of another application.
+pub(crate) fn name_conflict(DeclaredObject { name, queue, .. }: &DeclaredObject) -> String {
+    format!(
+        "schedule `{name}` belongs to another application, which uses queue `{queue}`. \
+         Give this one another name: `vtq.Schedule(CRON, name=NAME)` in Python, or `{{ cron, name }}` in TypeScript. \
+         If the stored schedule is obsolete, run: vtq schedule remove '{name}'"
+    )
 }
 
 impl SubscriptionEntry {

@@ -223,6 +223,10 @@ catalog! {
               ["message {msg_id}" or "a message"] " has its unique key" };
         SCHEDULE_MISSED: "schedule_missed", Warn, [schedule, tick, missed],
             { "schedule" [" {schedule}:"] " missed " ["{missed} of its runs, beginning at {tick}" or "a run"] };
+        SCHEDULE_HELD: "schedule_held", Warn, [schedule],
+            { "schedule" [" {schedule}"] " is held, because its application no longer declares it" };
+        SUBSCRIPTION_REMOVED: "subscription_removed", Warn, [queue, subscription],
+            { "subscription" [" {subscription}"] " was removed, because its application no longer declares it" };
         SCHEDULE_TROUBLE: "schedule_trouble", Error, [schedule, error],
             { "schedule" [" {schedule}"] " failed" [": {error}"] };
         SCHEDULE_BACK: "schedule_back", Info, [schedule], { "schedule" [" {schedule}"] " has recovered" };

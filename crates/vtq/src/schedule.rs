@@ -63,7 +63,8 @@ pub struct Schedule {
     queue: String,
     #[debug(skip)]
     message: Outgoing,
-    missed: Missed,
+    /// `None` selects the database's default.
+    missed: Option<Missed>,
     grace: Duration,
     #[debug(skip)]
     headers: Map<String, Value>,
@@ -82,6 +83,8 @@ pub struct Schedule {
     expires_in: Option<Duration>,
     #[debug(skip)]
     keys: Keys,
+    /// The digest of the manifest that declares it.
+    code: Option<String>,
 }
 
 impl Schedule {
@@ -94,15 +97,13 @@ impl Schedule {
         queue: impl Into<String>,
         message: Outgoing,
     ) -> Self {
-        let cron = cron.into();
-        let missed = if interval::read(&cron).is_some() { Missed::Once } else { Missed::default() };
         Self {
             name: name.into(),
-            cron,
+            cron: cron.into(),
             timezone: "UTC".into(),
             queue: queue.into(),
             message,
-            missed,
+            missed: None,
             grace: Duration::from_secs(60),
             headers: Map::new(),
             kind: None,
@@ -114,6 +115,7 @@ impl Schedule {
             policy: Map::new(),
             expires_in: None,
             keys: Keys::default(),
+            code: None,
         }
     }
 
@@ -123,9 +125,9 @@ impl Schedule {
         self
     }
 
-    /// Sets the policy for missed runs. Default: [`Missed::Skip`] for cron, and [`Missed::Once`] for an interval.
+    /// Sets the policy for missed runs. Default: [`Missed::Once`].
     pub fn missed(mut self, missed: Missed) -> Self {
-        self.missed = missed;
+        self.missed = Some(missed);
         self
     }
 
@@ -159,6 +161,13 @@ impl Schedule {
     #[doc(hidden)]
     pub fn policy(mut self, policy: Map<String, Value>) -> Self {
         self.policy = policy;
+        self
+    }
+
+    /// Marks the schedule as part of a manifest, so that it is held once no code declares it. For the CLI.
+    #[doc(hidden)]
+    pub fn declared_by(mut self, code: Option<&str>) -> Self {
+        self.code = code.map(str::to_owned);
         self
     }
 
@@ -267,7 +276,7 @@ impl Vtq {
         self.value_on_first(&what, sql::SCHEDULE_PAUSE, &[&name, &reason, &until]).await
     }
 
-    /// Resumes a schedule. Missed runs follow its [`Missed`] policy. Returns `false` if it was not paused.
+    /// Resumes a schedule. Only [`Missed::All`] sends the runs of the pause. Returns `false` if it was not paused.
     ///
     /// # SQL
     /// `vtq.schedule_resume`
@@ -317,7 +326,7 @@ async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
     headers.extend(schedule.kind.map(|kind| (KIND_HEADER.to_owned(), kind.into())));
     let headers = payload::encode_unless_empty("headers", &headers)?;
     let policy = payload::encode_unless_empty("policy", &schedule.policy)?;
-    let (missed, cap) = schedule.missed.to_sql();
+    let (missed, cap) = schedule.missed.map_or(("default", 100), Missed::to_sql);
     let params: Params<'_> = &[
         &schedule.name,
         &schedule.cron,
@@ -337,7 +346,10 @@ async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
         &keys.group,
         &keys.exclusive,
     ];
-    let is_new: bool = call::value(client, &what, sql::SCHEDULE_ADD, params).await?;
+    let is_new: bool = match &schedule.code {
+        None => call::value(client, &what, sql::SCHEDULE_ADD, params).await?,
+        Some(code) => call::value(client, &what, sql::SCHEDULE_DECLARE, &[params, &[code]].concat()).await?,
+    };
     let stored = match due(client, &schedule.name).await {
         // A worker without the grant `plan` has only confirmed that the schedule exists as declared.
         Err(error) if !is_new && error.kind() == ErrorKind::PermissionDenied => Vec::new(),

@@ -1,6 +1,8 @@
--- Doctor's finding about stored values that the running code does not declare.
+-- Doctor's findings about stored values that the running code does not declare.
 
--- Finding declaration.differs: No running worker declares the stored value of an option, a subscription or a schedule.
+-- Finding declaration.differs: The running workers declare another value for an option, a subscription or a schedule.
+-- Finding schedule.held: The schedule sends nothing, because its application no longer declares it.
+-- Finding subscription.removed: The last migration declared the subscription, but it was removed, because the workers do not.
 
 -- vtq._doctor_declarations: compares the stored values with what the workers have declared.
 --   queues   names of queues
@@ -22,6 +24,10 @@ BEGIN
     IF NOT (has_table_privilege('vtq._worker', 'SELECT') AND has_table_privilege('vtq._declaration', 'SELECT')) THEN
         RETURN;
     END IF;
+    -- Only the first shard has the schedules, and the times of all declarations.
+    IF EXISTS (SELECT FROM vtq.shard() AS s WHERE s.shard > 0) THEN
+        RETURN;
+    END IF;
     -- A crashed worker counts for a while, because it may be restarting.
     versions := ARRAY(
         SELECT DISTINCT w.declared FROM vtq._worker AS w
@@ -31,19 +37,15 @@ BEGIN
         RETURN;
     END IF;
     SELECT jsonb_object_agg(i.key, i.value) INTO compared
-    FROM (
-        SELECT e.key, e.value FROM unnest(versions) AS v, jsonb_each(v) AS e
-        UNION ALL
-        SELECT vtq._declared_object(d.type, d.queue, d.name), to_jsonb(d) FROM vtq._declaration AS d
-    ) AS i
-    WHERE i.value ->> 'type' <> 'queue' AND i.value ->> 'queue' IN (SELECT unnest(queues));
+    FROM unnest(versions) AS v, jsonb_each(v) AS i
+    WHERE i.value ->> 'type' NOT IN ('queue', 'handler') AND i.value ->> 'queue' IN (SELECT unnest(queues));
 
     FOR item IN
         SELECT e.key AS object, d.type, d.name, coalesce(e.value #>> '{value,queue}', d.queue) AS queue,
-            e.value -> 'value' AS value, coalesce(w.wanted, '{}') AS wanted
+            e.value -> 'value' AS value, w.wanted
         FROM jsonb_each(vtq._stored_values(compared)) AS e
         CROSS JOIN jsonb_to_record(e.value) AS d (type text, queue text, name text)
-        LEFT JOIN (
+        JOIN (
             SELECT o.key, array_agg(o.value -> 'value' ORDER BY o.value) AS wanted
             FROM unnest(versions) AS v, jsonb_each(v) AS o
             GROUP BY o.key
@@ -52,23 +54,12 @@ BEGIN
         ORDER BY e.key COLLATE "C"
     LOOP
         CONTINUE WHEN EXISTS (SELECT FROM unnest(item.wanted) AS w WHERE vtq._is_same_value(item.value, w));
-        CONTINUE WHEN item.wanted = '{}' AND NOT vtq._is_left_over(item.type, item.queue, item.name, item.value);
         CONTINUE WHEN NOT vtq._is_deployment_over(item.type, item.queue, item.name, item.value = 'null');
         code := 'declaration.differs';
         severity := 'note';
         object := item.object;
         remedy := 'If the code is right, run the application''s migrate command again. Otherwise change the code';
-        IF item.wanted = '{}' THEN
-            says := 'it came from an application''s code, but no running worker declares it';
-            remedy := 'If it is obsolete, remove it: ' || CASE item.type
-                WHEN 'option' THEN format('vtq queue set %s --unset %s', item.queue, replace(item.name, '_', '-'))
-                WHEN 'schedule' THEN format('SELECT vtq.schedule_remove(%L);', item.name)
-                ELSE (
-                    SELECT format('SELECT vtq.unsubscribe(%L, %L, %L);', s.queue, s.pattern, nullif(s.kind, ''))
-                    FROM vtq._subscription AS s WHERE s.queue = item.queue AND vtq._subscription_name(s) = item.name
-                )
-            END;
-        ELSIF item.value = 'null' THEN
+        IF item.value = 'null' THEN
             says := 'the running workers declare it, but it is not stored';
         ELSE
             says := 'no running worker declares the stored value. It has '
@@ -79,20 +70,6 @@ BEGIN
         EXIT WHEN found_ct = 20;
     END LOOP;
 END;
-$$;
-
--- vtq._is_left_over: whether a stored value came from a declaration, and has an effect.
-CREATE OR REPLACE FUNCTION vtq._is_left_over(type text, queue text, name text, stored jsonb)
-RETURNS boolean
-LANGUAGE sql
-STABLE
-SET search_path = pg_catalog
-AS $$
-    SELECT stored <> 'null'
-        AND EXISTS (
-            SELECT FROM vtq._declaration AS d WHERE (d.queue, d.type, d.name) = ($2, $1, $3) AND vtq._is_same_value(stored, d.value)
-        )
-        AND NOT (type = 'option' AND vtq._is_same_value(stored, vtq._defaults()))
 $$;
 
 -- vtq._is_deployment_over: whether the workers of an object's queue show what should be stored.
@@ -123,5 +100,60 @@ BEGIN
             OR w.declared ? object
         )
     ) IS TRUE;
+END;
+$$;
+
+-- vtq._doctor_holds: reports held schedules, and removed subscriptions that the last migration declared.
+--   queues   names of queues
+--   returns  as vtq._diagnose; the first 20 objects, warnings first
+CREATE OR REPLACE FUNCTION vtq._doctor_holds(queues text[])
+RETURNS TABLE (code text, severity text, object text, says text, remedy text)
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    item record;
+BEGIN
+    IF NOT has_table_privilege('vtq._declaration', 'SELECT') THEN
+        RETURN;
+    END IF;
+    IF NOT EXISTS (SELECT FROM vtq._declaration AS d WHERE d.queue = ANY (queues) AND d.jobs IS NOT NULL) THEN
+        RETURN;
+    END IF;
+    FOR item IN
+        SELECT h.*, d.migrated_at IS NOT NULL AS is_migrated
+        FROM (
+            SELECT 'schedule', s.queue, s.name, s.held_since, format('SELECT vtq.schedule_remove(%L);', s.name)
+            FROM (SELECT (v.schedule).* FROM vtq._visible_schedules(NULL) AS v) AS s
+            UNION ALL
+            SELECT 'subscription', s.queue, vtq._subscription_name(s), s.held_since,
+                format('SELECT vtq.unsubscribe(%L, %L, %L);', s.queue, s.pattern, s.kind)
+            FROM vtq._subscription AS s
+        ) AS h (type, queue, name, held_since, removal)
+        JOIN vtq._declaration AS d USING (queue, type, name)
+        WHERE h.held_since IS NOT NULL AND h.queue = ANY (queues) AND (h.type = 'schedule' OR d.migrated_at IS NOT NULL)
+        ORDER BY d.migrated_at IS NULL, h.name COLLATE "C"
+        LIMIT 20
+    LOOP
+        object := vtq._declared_object(item.type, item.queue, item.name);
+        IF item.type = 'schedule' THEN
+            code := 'schedule.held';
+            says := format('it has been held since %s', vtq._minute(item.held_since));
+        ELSE
+            code := 'subscription.removed';
+            says := format('it was removed at %s', vtq._minute(item.held_since));
+        END IF;
+        says := says || ', because its application''s workers no longer declare it';
+        IF item.is_migrated THEN
+            severity := 'warning';
+            says := says || '. The last migration declared it';
+            remedy := 'Start a worker that declares it. If it is obsolete, remove it: ' || item.removal;
+        ELSE
+            severity := 'note';
+            remedy := 'If it is obsolete, remove it: ' || item.removal;
+        END IF;
+        RETURN NEXT;
+    END LOOP;
 END;
 $$;

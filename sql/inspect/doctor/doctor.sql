@@ -126,6 +126,7 @@ AS $$
         ('schedules', false, 'vtq._doctor_schedules($1)'),
         ('runs', false, 'vtq._doctor_runs($1)'),
         ('declarations', false, 'vtq._doctor_declarations($1)'),
+        ('holds', false, 'vtq._doctor_holds($1)'),
         ('members', false, 'vtq._doctor_members($1)'),
         ('batches', false, 'vtq._doctor_batches($1)'),
         ('grants', false, 'vtq._doctor_grants($1)'),

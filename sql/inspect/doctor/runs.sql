@@ -3,7 +3,7 @@
 -- Finding schedule.run_dead: The latest finished run of a schedule was dead-lettered.
 -- Finding schedule.run_missed: The latest run of a schedule was not sent in time, and was skipped.
 
--- vtq._doctor_runs: reports the schedules whose latest finished run is dead or missed, unless they are paused.
+-- vtq._doctor_runs: reports the schedules whose latest finished run is dead or missed, unless they are paused or held.
 --   queues   names of queues; schedules of other queues are ignored
 --   returns  as vtq._diagnose, in order of name
 CREATE OR REPLACE FUNCTION vtq._doctor_runs(queues text[])
@@ -21,7 +21,12 @@ BEGIN
     IF NOT has_column_privilege('vtq._schedule', 'queue', 'SELECT') THEN
         RETURN;
     END IF;
-    names := ARRAY(SELECT s.name FROM vtq._schedule AS s WHERE s.queue = ANY (queues) AND (s.paused_until > at) IS NOT TRUE);
+    names := ARRAY(
+        SELECT s.name FROM vtq._schedule AS s
+        WHERE s.queue = ANY (queues) AND (s.paused_until > at) IS NOT TRUE
+            -- Not every role may read held_since. A held schedule has a next run, but is never due.
+            AND (s.due_at < 'infinity' OR s.next_at = 'infinity')
+    );
     IF names = '{}' THEN
         RETURN;
     END IF;

@@ -82,7 +82,7 @@ BEGIN
         SELECT s.pattern, min(m.queue_name), min(s.subscribed_at)
         FROM vtq._subscription AS s
         JOIN pgmq.meta AS m ON lower(m.queue_name) = lower(_restore_queue.pgmq_name)
-        WHERE s.queue = vtq_name
+        WHERE s.queue = vtq_name AND s.held_since IS NULL
         GROUP BY s.pattern;
     END IF;
     -- The queue is dropped, so that a send that waits for this transaction fails. Otherwise its message would go into a

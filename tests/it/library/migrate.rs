@@ -167,6 +167,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (22, "record_declarations"),
             (23, "add_floors"),
             (24, "record_key_kinds"),
+            (25, "add_holds"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -257,6 +258,7 @@ async fn second_migration_changes_nothing() {
         "record_declarations",
         "add_floors",
         "record_key_kinds",
+        "add_holds",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

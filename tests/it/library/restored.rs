@@ -29,7 +29,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 24] = [
+const ALL: [(i32, &str); 25] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -54,6 +54,7 @@ const ALL: [(i32, &str); 24] = [
     (22, "record_declarations"),
     (23, "add_floors"),
     (24, "record_key_kinds"),
+    (25, "add_holds"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

@@ -339,7 +339,14 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return await _drivers.awrite(conn, _schedules.REMOVE, self._schedule_name(name)) == "true"
 
     def _schedule_record(self, schedule: str | timedelta | Schedule) -> str:
-        return _schedules.to_record(self._manifest_schedule(_schedules.of(schedule)))
+        given = _schedules.of(schedule)
+        entry = self._manifest_schedule(given)
+        if not given.name and (given.arguments or self.queue != self._queues[0]):
+            raise ValueError(
+                f"a schedule of job {self.kind!r} with arguments or a selected queue needs a name, "
+                "because it would replace the job's other schedule without one: pass Schedule(name=...)"
+            )
+        return _schedules.to_record(entry)
 
     def _schedule_name(self, name: str | None) -> str:
         return self.kind if name is None else cast(str, _options.typed("name", name, str))

@@ -14,7 +14,7 @@ from ._send import to_json
 ADD = """
 SELECT vtq.schedule_add_v2(
     a.name, a.cron, a.queue, a.payload::jsonb, a.timezone,
-    coalesce(a.missed, CASE WHEN a.cron ~* '^ *@every' THEN 'once' ELSE 'skip' END), coalesce(a.missed_cap, 100),
+    coalesce(a.missed, 'default'), coalesce(a.missed_cap, 100),
     make_interval(secs => coalesce(a.grace, 60)), a.headers, make_interval(secs => a.delay), a.priority, a.max_attempts,
     a.policy, make_interval(secs => a.expires_in), a.unique_key, a.group_key, a.exclusive_key
 )::text
@@ -32,6 +32,7 @@ class Schedule:
     """A schedule for a job: a cron expression, or an interval as a `timedelta` or as text such as "@every 90m".
 
     `arguments` are the handler's arguments, and `name` defaults to the job's kind.
+    `schedule_add` requires a name if there are arguments, or if `in_queue` has selected another queue.
     """
 
     cron: str | timedelta

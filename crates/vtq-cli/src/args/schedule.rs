@@ -19,8 +19,8 @@ pub(crate) enum ScheduleCommand {
     Add(Box<AddArgs>),
     /// List schedules with their next run and state
     ///
-    /// The state is `active`, `paused`, `failing` (sending fails and is retried), `new` (no worker has checked it yet) or `ended`
-    /// (it has no future runs). Exits with 1 if there are no schedules.
+    /// The state is `active`, `paused`, `failing` (sending fails and is retried), `new` (no worker has checked it yet), `ended`
+    /// (it has no future runs) or `held` (its application no longer declares it). Exits with 1 if there are no schedules.
     List(ListArgs),
     /// List a schedule's recent runs and their outcomes, newest first
     ///
@@ -30,7 +30,7 @@ pub(crate) enum ScheduleCommand {
     Pause(PauseArgs),
     /// Resume a paused schedule
     ///
-    /// The schedule's --missed policy applies to the runs that were due during the pause.
+    /// The runs that were due during the pause are skipped, unless the schedule has --missed all.
     Resume(NameArgs),
     /// Send a schedule's message now and print its ID
     ///
@@ -88,9 +88,9 @@ pub(crate) struct AddArgs {
     /// Arguments are visible in `ps`, so pass secrets on standard input.
     #[arg(long, value_name = "MESSAGE", allow_negative_numbers = true)]
     pub(crate) message: String,
-    /// What to do with missed runs [default: skip; for an interval: once]
+    /// What to do with missed runs [default: once]
     ///
-    /// A run is missed if no worker was running, the schedule was paused, or its queue did not exist.
+    /// A run is missed if no worker was running, or its queue did not exist. Only `all` sends the runs of a pause.
     #[arg(long, value_enum, value_name = "ACTION")]
     pub(crate) missed: Option<MissedArg>,
     /// With --missed all, send only the N latest missed runs, 1 to 1000 [default: 100]

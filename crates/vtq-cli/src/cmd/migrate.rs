@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{fs, io};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use vtq::Vtq;
 use vtq::admin::{DeclaredChange, MigrateOptions, SchemaState};
@@ -11,7 +11,7 @@ use vtq::admin::{DeclaredChange, MigrateOptions, SchemaState};
 use crate::args::{Global, MigrateArgs};
 use crate::exit::Exit;
 use crate::input::whole;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Selection, name_conflict};
 use crate::output::{Output, clean, print};
 
 const MANIFEST_MIB: u64 = 64;
@@ -94,20 +94,29 @@ pub(super) async fn run(global: &Global, output: Output, args: &MigrateArgs) -> 
 async fn declare(manifest: &Manifest, vtq: &Vtq, output: Output) -> anyhow::Result<()> {
     let remark = |sentence: &String| output.remark(&clean(sentence));
     let declarations = manifest.declarations(vtq).await;
+    let known = declarations.as_ref().ok().and_then(Option::as_ref);
+    if let Some(known) = known {
+        let conflicts: Vec<_> = vtq.foreign_schedules(known).await?.iter().map(name_conflict).collect();
+        ensure!(conflicts.is_empty(), conflicts.join("\n"));
+    }
     let applied = async {
-        manifest.apply_queues(vtq).await?;
-        manifest.apply_subscriptions(vtq).await?;
-        manifest.apply_and_report_schedules(vtq).await
+        let all = Selection::default();
+        manifest.apply_queues(vtq, &all).await?;
+        manifest.apply_subscriptions(vtq, &all).await?;
+        manifest.apply_schedules(vtq, &all, known).await
     }
     .await;
     // A manifest that has failed may have been written in part.
-    let changes = match declarations {
-        Ok(Some(declarations)) => vtq.record_declarations(&declarations).await,
-        other => other.map(|_| Vec::new()),
+    let changes = match known {
+        Some(known) => vtq.record_declarations(known).await,
+        None => Ok(Vec::new()),
     };
     describe(changes.as_deref().unwrap_or_default()).iter().for_each(remark);
-    applied?.iter().for_each(remark);
-    if let Err(error) = changes {
+    applied?;
+    if let Some(known) = known {
+        vtq.record_manifest(known, true).await?;
+    }
+    if let Err(error) = declarations.and(changes) {
         remark(&crate::report::chain(&error.into()));
     }
     manifest.check_jobs(vtq).await?;

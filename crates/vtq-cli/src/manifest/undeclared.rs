@@ -1,18 +1,18 @@
 //! Reports the settings that apply to an application's queues, but are not in its manifest.
 //!
-//! They are never removed, because an operator, another application or a call at run time may have added them.
+//! Options stay, because an operator may have set them. A subscription stays if its kind has no handler here, because
+//! another application may have one.
 
 use serde_json::{Map, Value};
-use vtq::{KIND_HEADER, Vtq};
-
-/// An application can have a schedule for each of its tenants.
-const SHOWN_NAMES: usize = 10;
+use vtq::Vtq;
+use vtq::worker::QueuePattern;
 
 /// What a manifest declares.
 pub(super) struct Declared<'a> {
     /// The name and the options of each queue that the application processes.
     pub(super) queues: Vec<(&'a str, Option<&'a Map<String, Value>>)>,
-    pub(super) schedules: Vec<&'a str>,
+    /// The kinds that have a handler, by queue.
+    pub(super) kinds: Vec<(QueuePattern, Vec<String>)>,
     /// The queue, pattern and kind of each subscription.
     pub(super) subscriptions: Vec<(&'a str, &'a str, Option<&'a str>)>,
 }
@@ -21,12 +21,17 @@ impl Declared<'_> {
     fn has_queue(&self, queue: &str) -> bool {
         self.queues.iter().any(|(name, _)| *name == queue)
     }
+
+    fn has_handler(&self, queue: &str, kind: &str) -> bool {
+        self.kinds
+            .iter()
+            .any(|(pattern, kinds)| pattern.matches(queue) && kinds.iter().any(|own| own == kind))
+    }
 }
 
-/// Returns a sentence for the options of each queue, one for the schedules, and one for each subscription.
+/// Returns a sentence for the options of each queue, and one for each subscription.
 pub(super) async fn report(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Vec<String>> {
     let mut sentences = options(declared, vtq).await?;
-    sentences.extend(schedules(declared, vtq).await?);
     sentences.extend(subscriptions(declared, vtq).await?);
     Ok(sentences)
 }
@@ -51,35 +56,15 @@ async fn options(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Vec<String>>
     Ok(sentences)
 }
 
-async fn schedules(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Option<String>> {
-    let mut stored = vtq.schedules().await?;
-    stored.retain(|schedule| {
-        let headers = serde_json::from_str::<Map<String, Value>>(schedule.headers.get());
-        headers.is_ok_and(|headers| headers.contains_key(KIND_HEADER))
-            && declared.has_queue(&schedule.queue)
-            && !declared.schedules.contains(&schedule.name.as_str())
-    });
-    let mut names: Vec<_> = stored.iter().take(SHOWN_NAMES).map(|one| format!("`{}`", one.name)).collect();
-    if stored.len() > SHOWN_NAMES {
-        names.push(format!("and {} more", stored.len() - SHOWN_NAMES));
-    }
-    Ok((!names.is_empty()).then(|| {
-        format!(
-            "the application's queues keep schedules that it does not declare: {}. \
-             To remove one, run: vtq schedule remove NAME",
-            names.join(", ")
-        )
-    }))
-}
-
 async fn subscriptions(declared: &Declared<'_>, vtq: &Vtq) -> vtq::Result<Vec<String>> {
     let mut sentences = Vec::new();
     for stored in vtq.subscriptions(None).await? {
         let is_declared =
             declared.subscriptions.contains(&(&stored.queue, &stored.pattern, stored.kind.as_deref()));
-        if let (Some(kind), true) = (&stored.kind, declared.has_queue(&stored.queue) && !is_declared) {
+        let Some(kind) = &stored.kind else { continue };
+        if declared.has_queue(&stored.queue) && !is_declared && !declared.has_handler(&stored.queue, kind) {
             sentences.push(format!(
-                "queue `{queue}` keeps a subscription that the application does not declare. \
+                "queue `{queue}` keeps a subscription for a kind that the application does not handle. \
                  To remove it, run: vtq topic unsubscribe {queue} '{}' --kind '{kind}'",
                 stored.pattern,
                 queue = stored.queue,

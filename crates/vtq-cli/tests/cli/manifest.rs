@@ -12,7 +12,7 @@ fn migrate(cli: &Cli, manifest: &Value, code: i32) -> String {
 }
 
 #[tokio::test]
-async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
+async fn deleted_options_and_subscriptions_without_a_handler_are_reported_and_kept() {
     let cli = Cli::with_queues(&["other"]).await;
     let schedule =
         |name, queue| json!({"name": name, "cron": "@yearly", "queue": queue, "kind": "k", "payload": "1"});
@@ -31,12 +31,11 @@ async fn what_was_deleted_from_a_manifest_is_reported_and_kept() {
     assert_eq!(migrate(&cli, &before, 0), "vtq: added the schedule foreign", "only its queue is not new");
     let report = migrate(&cli, &after, 0);
 
-    assert!(report.contains("schedules that it does not declare: `deleted`. "), "{report}");
     for line in report.lines() {
-        let command = line.split_once("run: vtq ").unwrap().1.replace('\'', "").replace("NAME", "deleted");
+        let command = line.split_once("run: vtq ").unwrap().1.replace('\'', "");
         cli.run(&command.split(' ').collect::<Vec<_>>()).expect(0);
     }
-    assert_eq!(report.lines().count(), 3, "{report}");
+    assert_eq!(report.lines().count(), 2, "{report}");
     assert_eq!(migrate(&cli, &after, 0), "");
 }
 
@@ -53,11 +52,11 @@ async fn only_an_application_with_a_handler_is_told_to_remove_settings() {
     migrate(&cli, &owner, 0);
 
     assert_eq!(migrate(&cli, &with_handler_in("mails"), 0), "");
-    assert_eq!(migrate(&cli, &with_handler_in("rep*"), 0).lines().count(), 3);
+    assert_eq!(migrate(&cli, &with_handler_in("rep*"), 0).lines().count(), 1);
 }
 
 #[tokio::test]
-async fn schedule_that_is_taken_from_another_application_is_reported() {
+async fn schedule_of_another_application_fails_the_migration() {
     let cli = Cli::with_queues(&[]).await;
     let manifest = |queue: &str, other: &str| {
         let schedule =
@@ -71,10 +70,13 @@ async fn schedule_that_is_taken_from_another_application_is_reported() {
         "vtq: changed the schedule nightly: queue from \"reports\" to \"mails\"",
         "both queues are the application's"
     );
-    let report = migrate(&cli, &manifest("invoices", "refunds"), 0);
+    let error = migrate(&cli, &manifest("invoices", "refunds"), 2);
 
-    assert!(report.contains("`nightly` now sends to queue `invoices`, and no longer to `mails`"), "{report}");
-    assert_eq!(migrate(&cli, &manifest("invoices", "refunds"), 0), "");
+    assert!(error.contains("`nightly` belongs to another application, which uses queue `mails`"), "{error}");
+    assert_eq!(cli.sql("SELECT queue FROM vtq.schedule_list()").await, "mails");
+    assert_eq!(cli.sql("SELECT count(*) FROM vtq._queue WHERE queue = 'invoices'").await, "0");
+    cli.run(&["schedule", "remove", "nightly"]).expect(0);
+    migrate(&cli, &manifest("invoices", "refunds"), 0);
 }
 
 #[tokio::test]

@@ -69,14 +69,14 @@ async fn changing_the_expression_sends_the_due_runs_first() {
 #[tokio::test]
 async fn adding_again_prints_the_changes() {
     let cli = Cli::with_queues(&["orders"]).await;
-    cli.run(&add(&["--missed", "once"])).done();
+    cli.run(&add(&["--missed", "skip"])).done();
     let bare = [&ADD[..5], &ADD[7..11]].concat();
 
     let text = cli.run(&bare).done();
     let back = cli.run(&ADD).json();
 
     assert!(
-        text.ends_with("; timezone changed from Europe/Berlin to UTC; missed changed from once to skip"),
+        text.ends_with("; timezone changed from Europe/Berlin to UTC; missed changed from skip to once"),
         "{text}"
     );
     assert_eq!(back["was"], json!({"timezone": "UTC"}));

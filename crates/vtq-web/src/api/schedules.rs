@@ -19,7 +19,7 @@ use crate::access::{Access, Field};
 #[derive(Serialize, ToSchema)]
 pub(super) struct Schedule {
     name: String,
-    /// `active`, `paused`, `failing`, `new` or `ended`.
+    /// `active`, `paused`, `failing`, `new`, `ended` or `held`.
     state: String,
     /// A cron expression, or an interval such as `@every 5400s`.
     cron: String,

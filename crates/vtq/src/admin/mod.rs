@@ -65,7 +65,7 @@ pub use self::causes::{Cause, Common, Deaths};
 pub use self::completions::Completed;
 pub use self::dead_letters::{DeadLetter, DeadLetterCounts, DeadLetterDetail};
 #[doc(hidden)]
-pub use self::declarations::{Declarations, DeclaredChange};
+pub use self::declarations::{Declarations, DeclaredChange, DeclaredObject};
 pub use self::doctor::Diagnosis;
 pub use self::export::{ExportedLetter, ImportedLetters};
 pub use self::failures::{FailedWith, Failures};

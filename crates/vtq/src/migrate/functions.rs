@@ -267,6 +267,7 @@ mod tests {
                 "_due_as_owner",
                 "_failed_as_owner",
                 "_fire_as_owner",
+                "_holds_as_owner",
                 "_is_declared_as_owner",
                 "_maintain_tables_as_owner",
                 "_manual_run_as_owner",

@@ -108,11 +108,16 @@ fn as_millis<S: Serializer>(duration: &Duration, serializer: S) -> std::result::
 }
 
 impl ScheduleInfo {
-    /// Says why an active schedule has not sent its latest run. For the CLI and the web UI.
+    /// Says why a held or active schedule has not sent its latest run. For the CLI and the web UI.
     #[doc(hidden)]
     pub fn skip_reason(&self) -> Option<&'static str> {
-        (self.state == ScheduleState::Active && self.last_overlap_at > self.last_tick_at)
-            .then_some("the latest run was skipped, because its unique key was taken")
+        match self.state {
+            ScheduleState::Held => Some("its application no longer declares it"),
+            ScheduleState::Active if self.last_overlap_at > self.last_tick_at => {
+                Some("the latest run was skipped, because its unique key was taken")
+            }
+            _ => None,
+        }
     }
 }
 
@@ -131,6 +136,8 @@ pub enum ScheduleState {
     New,
     /// It has no more runs.
     Ended,
+    /// It sends nothing, because its application no longer declares it.
+    Held,
 }
 
 impl fmt::Display for ScheduleState {
@@ -141,6 +148,7 @@ impl fmt::Display for ScheduleState {
             Self::Failing => "failing",
             Self::New => "new",
             Self::Ended => "ended",
+            Self::Held => "held",
         })
     }
 }
@@ -159,6 +167,7 @@ pub(super) async fn list<C: Caller>(client: &C) -> Result<Vec<ScheduleInfo>> {
                 "paused" => ScheduleState::Paused,
                 "new" => ScheduleState::New,
                 "ended" => ScheduleState::Ended,
+                "held" => ScheduleState::Held,
                 _ => ScheduleState::Failing,
             },
             cron: column(row, "cron", what)?,

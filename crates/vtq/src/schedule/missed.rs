@@ -1,12 +1,14 @@
 //! The policy for missed scheduled runs.
 
-/// The policy for runs that were missed because no worker was running, the schedule was paused, or its queue was missing.
+/// The policy for runs that were missed because no worker was running, or the queue was missing.
+///
+/// The runs during a pause are skipped, except under [`All`](Self::All).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Missed {
     /// Skip the missed runs, and continue with the next one.
-    #[default]
     Skip,
     /// Send one message for all missed runs.
+    #[default]
     Once,
     /// Send a message for each missed run.
     All {

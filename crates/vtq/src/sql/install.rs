@@ -256,6 +256,10 @@ macro_rules! has_digest {
 pub(super) const HAS_KEY_KINDS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._taken') AND a.attname = 'unique_kind')";
 
+/// Whether migration 25 has run.
+pub(super) const HAS_HOLDS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._declaration') AND a.attname = 'replaced')";
+
 /// Whether migration 23 has run.
 pub(super) const HAS_FLOORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._low_water') AND a.attname = 'floor_series')";

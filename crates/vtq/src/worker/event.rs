@@ -270,6 +270,18 @@ pub enum WorkerEvent {
         /// Their number.
         missed: u64,
     },
+    /// This worker has held a schedule, because its application no longer declares it.
+    ScheduleHeld {
+        /// The schedule.
+        name: String,
+    },
+    /// This worker has removed a subscription, because its application no longer declares it.
+    SubscriptionRemoved {
+        /// The queue.
+        queue: QueueName,
+        /// The pattern, followed by the kind in parentheses.
+        subscription: String,
+    },
     /// A schedule failed to send its message. Emitted again only when the error changes.
     ScheduleTrouble {
         /// The schedule.

@@ -330,6 +330,15 @@ pub(super) fn write(event: &WorkerEvent) {
                 missed = missed
             );
         }
+        E::ScheduleHeld { name } => log_event!(TARGET, SCHEDULE_HELD, schedule = clean(name)),
+        E::SubscriptionRemoved { queue, subscription } => {
+            log_event!(
+                TARGET,
+                SUBSCRIPTION_REMOVED,
+                queue = display(queue),
+                subscription = clean(subscription)
+            );
+        }
         E::ScheduleTrouble { name, error } => {
             log_event!(TARGET, SCHEDULE_TROUBLE, schedule = clean(name), error = clean(error));
         }

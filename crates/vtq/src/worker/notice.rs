@@ -1,5 +1,5 @@
-//! Turns the server's notices into events: the dead letters that a sweep has found, and the scheduled runs that were
-//! skipped. The results of those calls list neither. The section "Errors" of sql/README.md defines the fields.
+//! Turns the server's notices into events: the dead letters that a sweep has found, the scheduled runs that were
+//! skipped, and holds. The results of those calls omit them. The section "Errors" of sql/README.md defines the fields.
 
 use tokio_postgres::error::DbError;
 
@@ -28,6 +28,16 @@ pub(super) fn emit(notice: &DbError, events: &Events) {
         (Some("vtq"), Some("schedule_missed")) => {
             if let Some(event) = notice.detail().and_then(missed) {
                 events.emit(event);
+            }
+        }
+        (Some("vtq"), Some("schedule_held")) => {
+            if let Some(name) = notice.detail() {
+                events.emit(WorkerEvent::ScheduleHeld { name: name.to_owned() });
+            }
+        }
+        (Some("vtq"), Some("subscription_removed")) => {
+            if let (Some(Ok(queue)), Some(name)) = (notice.table().map(QueueName::new), notice.detail()) {
+                events.emit(WorkerEvent::SubscriptionRemoved { queue, subscription: name.to_owned() });
             }
         }
         _ => {}

@@ -30,6 +30,8 @@ mod floors;
 #[cfg(feature = "all-tests")]
 mod front;
 #[cfg(feature = "all-tests")]
+mod holds;
+#[cfg(feature = "all-tests")]
 mod interrupt;
 #[cfg(feature = "all-tests")]
 mod isolation;

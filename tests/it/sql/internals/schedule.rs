@@ -38,7 +38,7 @@ async fn new_schedule_waits_for_a_worker_to_compute_its_next_run() {
 
     let listed = listed(&s).await;
     assert_eq!((&listed["state"], &listed["next_at"]), (&json!("new"), &Value::Null));
-    assert_eq!((&listed["timezone"], &listed["missed"]), (&json!("Europe/Berlin"), &json!("skip")));
+    assert_eq!((&listed["timezone"], &listed["missed"]), (&json!("Europe/Berlin"), &json!("once")));
     let due = s.row("SELECT name, due_in <= '0' AS is_due, next_at FROM vtq._due_in(NULL, 1, NULL)").await;
     assert_eq!(due, json!({"name": "s", "is_due": true, "next_at": null}));
     let plan = "SELECT count(*) FROM vtq._fire('s', (SELECT revision FROM vtq._schedule), NULL, '{}', '2100-01-01', 0)";

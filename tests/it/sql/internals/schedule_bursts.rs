@@ -10,7 +10,7 @@ const POLICY: &str = "SELECT missed FROM vtq._due_for('{q}', 100) WHERE name = '
 async fn burst() -> Session {
     let s = Session::with_queue("{}").await;
     s.run(
-        "SELECT vtq.schedule_add('s', '@yearly', 'q', '1', grace => '5 min');
+        "SELECT vtq.schedule_add('s', '@yearly', 'q', '1', missed => 'skip', grace => '5 min');
         UPDATE vtq._schedule SET next_at = now() - interval '30 min', due_at = now() - interval '30 min';
         SELECT vtq.schedule_add(n::text, '@yearly', 'q', '1') FROM generate_series(1, 29) AS n;
         UPDATE vtq._schedule SET next_at = '2999-01-01', due_at = '2999-01-01', last_sent_at = now() - name::int * interval '1 min'

@@ -58,3 +58,18 @@ async fn changed_interval_first_sends_the_runs_that_were_due() {
         "SELECT next_at > now() AND extract(epoch FROM next_at) % 604800 = 0 FROM vtq.schedule_list()";
     assert!(s.value::<bool>(is_aligned).await);
 }
+
+#[tokio::test]
+async fn pause_skips_its_runs_unless_the_policy_is_all() {
+    let pause = "SELECT vtq.schedule_pause('s');";
+    let change = "SELECT vtq.schedule_add('s', '@every 365d', 'q', '1');";
+    for (policy, during, sent) in
+        [("once", "", 1), ("once", pause, 0), ("once", &format!("{pause} {change}"), 0), ("all", pause, 3)]
+    {
+        let s = overdue(3, &format!(", missed => '{policy}'")).await;
+
+        s.run(&format!("{during} SELECT vtq.schedule_resume('s'); {FIRE}; {FIRE}")).await;
+
+        assert_eq!(s.count("vtq.q").await, sent, "{policy} {during}");
+    }
+}

@@ -366,6 +366,7 @@ async fn security_definer_functions_search_pg_temp_last() {
         "_due_as_owner",
         "_failed_as_owner",
         "_fire_as_owner",
+        "_holds_as_owner",
         "_is_declared_as_owner",
         "_maintain_tables_as_owner",
         "_manual_run_as_owner",

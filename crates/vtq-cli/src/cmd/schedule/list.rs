@@ -55,7 +55,7 @@ fn table(schedules: &[(ScheduleInfo, ScheduleOutcome)]) -> Table {
     for (info, last) in schedules {
         let tone = match info.state {
             ScheduleState::Failing => Tone::Bad,
-            ScheduleState::Paused | ScheduleState::Ended => Tone::Notable,
+            ScheduleState::Paused | ScheduleState::Ended | ScheduleState::Held => Tone::Notable,
             _ if failure(last).is_some() => Tone::Bad,
             _ => Tone::Plain,
         };

@@ -110,6 +110,10 @@ pub(super) fn line(
             .with("schedule", name.as_str())
             .with("tick", timestamp(*tick_at))
             .with("missed", *missed),
+        WorkerEvent::ScheduleHeld { name } => Line::of(events::SCHEDULE_HELD).with("schedule", name.as_str()),
+        WorkerEvent::SubscriptionRemoved { queue, subscription } => {
+            Line::of(events::SUBSCRIPTION_REMOVED).queue(queue).with("subscription", subscription.as_str())
+        }
         WorkerEvent::ScheduleFired { name, tick_at, id } => Line::of(events::SCHEDULE_FIRED)
             .with("schedule", name.as_str())
             .with("tick", timestamp(*tick_at))

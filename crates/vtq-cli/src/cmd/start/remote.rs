@@ -12,7 +12,7 @@ use vtq::events;
 use vtq::signals::Signals;
 use vtq::worker::Stopped;
 
-use super::declare;
+use super::declare::Declarer;
 use super::service::{Service, exit};
 use crate::args::Global;
 use crate::args::start::StartArgs;
@@ -151,7 +151,7 @@ async fn work(
     manifest: &Manifest,
     abort: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<Option<Stopped>> {
-    let Service { vtq, log, .. } = service;
+    let Service { vtq, log, shutdown, .. } = service;
     let mut has_aborted = false;
     let mut abort = pin!(abort);
     let handlers = Handlers::remote(args, log, remote, manifest)?;
@@ -160,8 +160,11 @@ async fn work(
         has_aborted = true;
         aborted
     };
-    let stopped =
-        service.run(handlers, Some(remote), declare::run(manifest, vtq, args.once, log), watched).await;
+    let declarer = Declarer::new(manifest, vtq, args.once, log);
+    let stopped = tokio::select! {
+        stopped = service.run(handlers, Some(remote), declarer.start(), watched) => stopped,
+        never = declarer.retry_until(shutdown.begun()) => match never {},
+    };
     if has_aborted {
         remote.print_undelivered_log();
         return stopped;

@@ -71,13 +71,27 @@ async fn stop(worker: Worker) -> String {
 }
 
 #[tokio::test]
-async fn late_restart_of_old_code_warns_and_is_reported_until_the_next_migration() {
+async fn late_restart_of_old_code_keeps_the_new_values() {
+    let site = Site::new("{}").await;
+    site.deploy(&version(1)).await;
+    site.deploy(&version(2)).await;
+    let _new = site.run(&version(2)).await;
+
+    let log = stop(site.run(&version(1)).await).await;
+
+    assert_eq!(log.matches("was not updated").count(), 3, "{log}");
+    assert_eq!(site.differing_later().await, [""; 0]);
+    assert!(!site.deploy(&version(2)).await.contains("changed the"));
+}
+
+#[tokio::test]
+async fn migration_of_old_code_is_reported_until_the_next_one() {
     let site = Site::new("{}").await;
     let (role, reader_url) = site.role().await;
     site.sql(&format!("SELECT vtq.grant('q', '{role}', 'read')")).await;
     let _new = site.run(&version(2)).await;
 
-    let log = stop(site.run(&version(1)).await).await;
+    let log = site.deploy(&version(1)).await;
 
     for change in
         [r#"cron from "0 2 29 2 *" to "0 1 29 2 *""#, "max_attempts from 2 to 1", r#"rate from {"limit": 2"#]
@@ -107,25 +121,60 @@ async fn clean_deployment_canary_and_rollback_give_no_finding() {
     assert_eq!(site.differing_later().await, [""; 0], "a canary");
     stop(old).await;
     assert_eq!(site.differing_later().await, [""; 0], "after the rollout");
+    site.deploy(&version(1)).await;
     let _old = site.run(&version(1)).await;
     assert!(!stop(new).await.contains("this worker has"));
     assert_eq!(site.differing_later().await, [""; 0], "after a rollback");
 }
 
 #[tokio::test]
-async fn restored_declarations_are_reported_but_not_the_schedule_of_a_tenant() {
+async fn what_only_old_code_declares_ends_with_its_last_worker() {
     let site = Site::new("{}").await;
-    let _new = site.run(&json!({"protocol": 2, "queues": [{"name": "q", "kinds": ["a"]}]})).await;
+    let (role, url) = site.role().await;
+    let without = json!({"protocol": 2, "queues": [{"name": "q", "kinds": ["a"]}]});
+    site.sql(&format!("SELECT vtq.grant('q', '{role}', 'work')")).await;
     site.sql("SELECT vtq.schedule_add('tenant', '0 0 29 2 *', 'q', '1')").await;
+    site.deploy(&version(1)).await;
+    let old = site.run_at(&url, &version(1)).await;
+    site.deploy(&without).await;
+    let _new = site.run_at(&url, &without).await;
+    let in_effect = async || {
+        let schedules = site.world.count("vtq.schedule_list() WHERE state <> 'held'").await;
+        (schedules, site.world.count("vtq.subscriptions()").await)
+    };
+    assert_eq!(in_effect().await, (3, 1));
+
+    let log = stop(old).await;
+
+    assert!(log.contains("schedule invoice is held") && log.contains("a.* (a) was removed"), "{log}");
+    assert_eq!(in_effect().await, (1, 0));
+    assert_eq!(site.finding("schedule.held").await.severity, "note");
+    let _rolled_back = site.run_at(&url, &version(1)).await;
+    assert_eq!(in_effect().await, (3, 1));
+}
+
+#[tokio::test]
+async fn doctor_warns_about_a_removed_subscription_that_the_last_migration_declared() {
+    let site = Site::new("{}").await;
+    site.deploy(&version(1)).await;
+    site.sql("UPDATE vtq._declaration SET migrated_at = migrated_at - interval '2 h'").await;
+
+    let _worker = site.run(&json!({"protocol": 2, "queues": [{"name": "q", "kinds": ["a"]}]})).await;
+
+    assert_eq!(site.finding("subscription.removed").await.severity, "warning");
+}
+
+#[tokio::test]
+async fn worker_leaves_the_schedule_of_another_application() {
+    let site = Site::new("{}").await;
+    let schedule = json!({"name": "sync", "cron": "@yearly", "queue": "other", "kind": "b", "payload": "1"});
+    let queue = json!({"name": "other", "kinds": ["b"]});
+    site.deploy(&json!({"protocol": 2, "queues": [queue], "schedules": [schedule]})).await;
 
     let log = stop(site.run(&version(1)).await).await;
 
-    assert!(log.contains("added the schedule invoice"), "{log}");
-    assert_eq!(site.differing_later().await.len(), 6);
-    for finding in site.findings(&site.url).await.iter().filter(|finding| finding["code"] == CODE) {
-        site.apply(finding["remedy"].as_str().unwrap()).await;
-    }
-    assert_eq!(site.differing_later().await, [""; 0]);
+    assert!(log.contains("`sync` belongs to another application"), "{log}");
+    assert_eq!(site.world.count("vtq.schedule_list() WHERE queue = 'other'").await, 1);
 }
 
 #[tokio::test]

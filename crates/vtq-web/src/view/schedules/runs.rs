@@ -69,7 +69,9 @@ fn explanation(outcome: RunOutcome) -> &'static str {
     match outcome {
         RunOutcome::Missed => "No worker sent it in time.",
         RunOutcome::Paused => "The schedule was paused.",
-        RunOutcome::Overlap => "An earlier message had the unique key.",
+        RunOutcome::Overlap => {
+            "An earlier message had the unique key, or the run was sent under another name."
+        }
         RunOutcome::Unknown => "It was sent, but its end was not recorded.",
         _ => "",
     }
