@@ -22,6 +22,7 @@ SELECT * FROM vtq._cancel_by_payload(NULL::text, NULL::jsonb, NULL::jsonb, NULL:
 SELECT * FROM vtq._cause(NULL::text, NULL::text, NULL::text, NULL::text);
 SELECT * FROM vtq._check_backoff(NULL::jsonb, NULL::jsonb);
 SELECT * FROM vtq._check_joining(NULL::integer);
+SELECT * FROM vtq._code_digest(NULL::jsonb);
 SELECT * FROM vtq._copy_queues(NULL::jsonb);
 SELECT * FROM vtq._current_address(NULL::text, NULL::bigint);
 SELECT * FROM vtq._current_name(NULL::text);
@@ -41,6 +42,7 @@ SELECT * FROM vtq._last_suspension(NULL::text, NULL::bigint);
 SELECT * FROM vtq._length(NULL::text);
 SELECT * FROM vtq._locked(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._lost_queues();
+SELECT * FROM vtq._mark_schedule(NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._max_unstarted(NULL::text);
 SELECT * FROM vtq._new_operation_id();
 SELECT * FROM vtq._no_queue(NULL::text);
@@ -53,6 +55,7 @@ SELECT * FROM vtq._probe_locks(NULL::text);
 SELECT * FROM vtq._queues_to_copy();
 SELECT * FROM vtq._rebuild_queue(NULL::text);
 SELECT * FROM vtq._record_late(NULL::text, NULL::bigint[], NULL::integer[], NULL::text[]);
+SELECT * FROM vtq._record_manifest(NULL::jsonb, NULL::boolean);
 SELECT * FROM vtq._record_outcome_errors(NULL::text, NULL::jsonb);
 SELECT * FROM vtq._record_presence(NULL::text, NULL::bigint, NULL::interval, NULL::text, NULL::bigint, NULL::integer);
 SELECT * FROM vtq._record_stop(NULL::text, NULL::bigint[], NULL::integer[], NULL::integer);
@@ -100,6 +103,7 @@ SELECT msg_id, outcome, took, error_class, error_message FROM vtq._retry_outcome
 SELECT msg_id, read_ct, attempt, ready_at, enqueued_at, last_read_at, vt, headers, message, priority, timeout, is_suspect, has_lane, max_attempts, ends_claim FROM vtq."_q.claim"(NULL::interval, NULL::integer, NULL::timestamp with time zone[], NULL::bigint[], NULL::integer, NULL::integer, NULL::integer, NULL::integer, NULL::text[], NULL::boolean);
 SELECT msg_id, read_ct, attempt, ready_at, enqueued_at, last_read_at, vt, headers, message, priority, timeout, is_suspect, has_lane, max_attempts, ends_claim FROM vtq."_q.claim_quickly"(NULL::interval, NULL::integer, NULL::timestamp with time zone[], NULL::bigint[], NULL::integer, NULL::integer, NULL::integer, NULL::integer, NULL::text[], NULL::boolean);
 SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._stored(NULL::text, NULL::bigint[]);
+SELECT name, queue FROM vtq._foreign_schedules(NULL::jsonb);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
 SELECT open_worker_ct, opened_at, last_error FROM vtq._open_breaker(NULL::text);
 SELECT overdue_ct, after_ready_at FROM vtq._overdue_v2(NULL::text, NULL::interval, NULL::integer, NULL::text[], NULL::boolean);
@@ -117,4 +121,5 @@ SELECT ready_ct, due_in, is_blocked, is_announced, is_written FROM vtq._check_qu
 SELECT says, is_added, is_queue_new FROM vtq._record_declarations(NULL::jsonb, NULL::jsonb);
 SELECT sent_to, target FROM vtq._undo_target(NULL::text, NULL::bigint);
 SELECT tick_at, msg_id FROM vtq._fire(NULL::text, NULL::bigint, NULL::timestamp with time zone, NULL::timestamp with time zone[], NULL::timestamp with time zone, NULL::bigint);
+SELECT type, queue, name FROM vtq._replaced_values(NULL::jsonb, NULL::jsonb);
 SELECT vtq._replace_migration_record();

@@ -29,7 +29,6 @@ mod family_page;
 mod floors;
 #[cfg(feature = "all-tests")]
 mod front;
-#[cfg(feature = "all-tests")]
 mod holds;
 #[cfg(feature = "all-tests")]
 mod interrupt;
