@@ -8,8 +8,18 @@ DECLARE
     statements text[] := '{}';
     statement text;
     path text := current_setting('search_path');
+    definition CONSTANT text := $sql$
+        CREATE OR REPLACE VIEW pgmq.topic_bindings AS
+        SELECT s.pattern, coalesce(s.pgmq_name, s.queue) AS queue_name, s.subscribed_at AS bound_at, s.regex AS compiled_regex
+        FROM vtq._subscription AS s
+        WHERE s.held_since IS NULL
+    $sql$;
 BEGIN
     IF EXISTS (SELECT FROM pg_catalog.pg_class AS c WHERE c.oid = old AND c.relkind = 'v') THEN
+        -- Replacing the view locks it, so that is only done for the definition of an earlier release.
+        IF strpos(pg_get_viewdef(old), 'held_since') = 0 THEN
+            EXECUTE definition;
+        END IF;
         RETURN;
     ELSIF old IS NOT NULL THEN
         LOCK TABLE pgmq.topic_bindings;
@@ -51,9 +61,7 @@ BEGIN
         ALTER TABLE pgmq.topic_bindings RENAME TO _topic_bindings;
     END IF;
 
-    CREATE VIEW pgmq.topic_bindings AS
-    SELECT s.pattern, coalesce(s.pgmq_name, s.queue) AS queue_name, s.subscribed_at AS bound_at, s.regex AS compiled_regex
-    FROM vtq._subscription AS s;
+    EXECUTE definition;
     COMMENT ON VIEW pgmq.topic_bindings IS 'Bindings of topic patterns to queues: the subscriptions of vtq.subscribe and pgmq.bind_topic.';
     -- DELETE needs no rule. The other two must map the queue's name.
     CREATE RULE bind AS ON INSERT TO pgmq.topic_bindings DO INSTEAD
