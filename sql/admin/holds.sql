@@ -49,7 +49,7 @@ EXCEPTION WHEN OTHERS THEN
 END;
 $$;
 
--- vtq._holds_as_owner: runs vtq._apply_holds for those of the queues on which the caller has the grant `work`.
+-- vtq._holds_as_owner: runs vtq._apply_holds for each given queue on which the caller has the grant `work`.
 --   queues, starting   as in vtq._review_holds
 --   raises   as vtq._lock_tables_as_owner
 CREATE OR REPLACE FUNCTION vtq._holds_as_owner(queues text[], starting jsonb)
@@ -82,7 +82,7 @@ AS $$
     FROM unnest('{vtq._schedule,vtq._subscription,vtq._declaration}'::regclass[]) AS relation
 $$;
 
--- vtq._queues_with_declarations: those of the queues for which a manifest has declared a schedule or a subscription.
+-- vtq._queues_with_declarations: the given queues for which a manifest has declared a schedule or a subscription.
 --   returns  in order of name, in which their locks are taken
 --   index    _declaration_pk
 CREATE OR REPLACE FUNCTION vtq._queues_with_declarations(queues text[])

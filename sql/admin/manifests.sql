@@ -105,7 +105,7 @@ BEGIN
             WHERE NOT o.is_declared AND declared ? vtq._declared_object('subscription', o.queue, vtq._subscription_name(o))
             FOR UPDATE SKIP LOCKED
         ));
-        -- The order is that of vtq._record_declarations, which prevents deadlocks.
+        -- vtq._record_declarations uses the same order, which prevents deadlocks.
         INSERT INTO vtq._declaration AS m (queue, type, name, value, declared_at, jobs, migrated_at)
         SELECT o.queue, o.type, o.name, declared #> ARRAY[vtq._declared_object(o.type, o.queue, o.name), 'value'],
             clock_timestamp(), handled, migrated
