@@ -168,18 +168,6 @@ AS $$
     ))
 $$;
 
--- vtq._record_worker_declarations: stores what the code of a worker declares, and checks the holds in its queues.
---   writes   vtq._worker, and as vtq._review_holds
-CREATE OR REPLACE FUNCTION vtq._record_worker_declarations(worker_id text, declared jsonb)
-RETURNS void
-LANGUAGE sql
-SET search_path = pg_catalog
-AS $$
-    UPDATE vtq._worker AS w SET declared = $2 WHERE w.worker_id = $1;
-    SELECT vtq._try_review_holds($2, $2);
-    SELECT vtq._try_review_holds($2, NULL);
-$$;
-
 -- vtq._deployment_time: how long the stored values and the running code may differ during a deployment.
 CREATE OR REPLACE FUNCTION vtq._deployment_time()
 RETURNS interval

@@ -7,7 +7,6 @@ RETURNS SETOF vtq._schedule
 LANGUAGE sql
 STABLE
 SET search_path = pg_catalog, pg_temp
-SET enable_seqscan = on
 AS $$
     SELECT o.* FROM vtq._schedule AS o
     WHERE o.queue = schedule.queue AND o.code <> schedule.code AND o.headers = schedule.headers AND o.message = schedule.message
