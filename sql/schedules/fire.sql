@@ -94,6 +94,8 @@ BEGIN
         e.timezone,
         CASE
             WHEN s.pause_end IS NOT NULL THEN 'skip'
+            -- It is due without a run, as at the end of a pause. Under `once`, a worker of 0.7.0 would crash.
+            WHEN e.due_at <= started AND e.next_at > started THEN 'skip'
             WHEN e.missed <> 'skip' OR NOT isfinite(e.next_at) OR e.next_at >= started - e.grace THEN e.missed
             -- It has failed, or it was paused.
             WHEN e.due_at <> e.next_at OR greatest(e.resumed_at, e.paused_until) >= e.next_at THEN e.missed

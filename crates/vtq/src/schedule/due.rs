@@ -88,7 +88,8 @@ impl Due {
         }
         let sees_all = next_at.is_none_or(|next| next > self.at);
         let missed = ticks.iter().take_while(|tick| **tick < self.at - self.grace).count();
-        let is_all_missed = missed == ticks.len();
+        // A schedule can be due without a run, as at the end of a pause.
+        let is_all_missed = missed > 0 && missed == ticks.len();
         // The latest run is only late if this worker would have sent it in time, but was refused.
         let was_refused =
             self.refused_at.zip(ticks.last()).is_some_and(|(at, last)| at - *last <= self.grace);

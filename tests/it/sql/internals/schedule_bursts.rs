@@ -102,3 +102,16 @@ async fn doctor_reports_a_new_failure_behind_many_old_ones() {
 
     assert_eq!(s.count("vtq._doctor_runs('{q}') WHERE object = 'schedule s'").await, 1);
 }
+
+/// Workers of 0.7.0 crash if they get the policy `once` for such a schedule.
+#[tokio::test]
+async fn schedule_that_is_due_without_a_run_has_nothing_to_send_late() {
+    let s = Session::with_queue("{}").await;
+    s.run(
+        "SELECT vtq.schedule_add('s', '@yearly', 'q', '1');
+        UPDATE vtq._schedule SET next_at = '2999-01-01', paused_until = now(), due_at = now()",
+    )
+    .await;
+
+    assert_eq!(s.value::<String>(POLICY).await, "skip");
+}
