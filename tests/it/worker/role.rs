@@ -158,7 +158,7 @@ async fn run_that_a_temporary_trigger_blocks_is_sent_after_its_grace() {
     let blocked = "DELETE FROM vtq._schedule;
         CREATE FUNCTION log_change() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
         CREATE TRIGGER repack_trigger AFTER INSERT ON vtq.q EXECUTE FUNCTION log_change();
-        SELECT vtq.schedule_add('nightly', '0 0 29 2 *', 'q', '{}')";
+        SELECT vtq.schedule_add('nightly', '0 0 29 2 *', 'q', '{}', missed => 'skip')";
     fixture.client.batch_execute(blocked).await.unwrap();
     act_as(&mut fixture, &role).await;
     let worker = fixture.start(handler_fn(|_, _| async {}), |builder| builder);
