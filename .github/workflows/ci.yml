@@ -127,7 +127,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - run: docker build --tag vtq .
-      - run: docker run --rm --network host --env DATABASE_URL vtq demo
+      - run: docker run --rm --network host --env DATABASE_URL vtq demo --yes
 
   audit:
     runs-on: ubuntu-latest

@@ -162,7 +162,7 @@ jobs:
       - name: Build and test
         run: |
           docker buildx build --build-context build=dist/image --tag vtq --load .
-          docker run --rm --network host --env DATABASE_URL vtq demo
+          docker run --rm --network host --env DATABASE_URL vtq demo --yes
           docker run --rm --workdir /usr/share/doc/vtq --entrypoint head vtq LICENSE-DEPENDENCIES LICENSE-GLIBC
       - name: Build for both platforms
         run: docker buildx build --build-context build=dist/image --platform linux/amd64,linux/arm64 .

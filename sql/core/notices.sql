@@ -134,7 +134,7 @@ BEGIN
 END;
 $$;
 
--- vtq._complete_notice: adds the keys of a retry, and those for chat services, to a notice.
+-- vtq._complete_notice: adds the keys of a retry, and those for chat services, to a notice, and cuts its URLs.
 --   option   as on_dead in vtq._send_dead_letter_notices
 -- Slack shows "text", and Discord shows "content", which may have 2000 characters. An error may quote a stranger's input.
 -- So it stays inside a code block, and loses the characters that begin a mention.
@@ -157,15 +157,12 @@ BEGIN
             'explain', format('vtq explain %s/%s', option ->> 'to_queue', new_id)
         );
     END IF;
+    FOR field, error IN SELECT n.key, n.value #>> '{}' FROM jsonb_each(notice) AS n WHERE jsonb_typeof(n.value) = 'string' LOOP
+        notice := notice || jsonb_build_object(field, vtq._cut_urls(error));
+    END LOOP;
     IF option -> 'chat' IS DISTINCT FROM 'true' THEN
         RETURN notice;
     END IF;
-    -- Connection errors often quote a URL with its password, and the chat service receives every key of the notice.
-    FOR field, error IN SELECT n.key, n.value FROM jsonb_each_text(notice) AS n WHERE n.value LIKE '%://%' LOOP
-        error := regexp_replace(error, '(://[^/:[:space:]]*:)[^/[:space:]]+@', E'\\1***@', 'g');
-        error := regexp_replace(error, '([?&;]password=)[^&[:space:]]+', E'\\1***', 'gi');
-        notice := notice || jsonb_build_object(field, error);
-    END LOOP;
     error := concat_ws(': ', notice ->> 'reason', notice ->> 'error_class', notice ->> 'error_message');
     error := replace(replace(replace(left(error, 700), '@', '(at)'), '<!', '< !'), '`', chr(39));
     action := concat_ws(', ',
@@ -184,5 +181,30 @@ BEGIN
     RETURN notice || jsonb_build_object(
         'text', replace(replace(replace(content, '&', '&amp;'), '<', '&lt;'), '>', '&gt;'), 'content', content
     );
+END;
+$$;
+
+-- vtq._cut_urls: cuts each URL in a text to its scheme, host and port, and removes every other query string.
+-- Clients quote URLs in their errors, and a key can be in the password, the path or the query.
+CREATE OR REPLACE FUNCTION vtq._cut_urls(quoted text)
+RETURNS text
+LANGUAGE plpgsql
+IMMUTABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    -- JSON may escape a slash.
+    slashes CONSTANT text := $re$(:\\*/\\*/)$re$;
+    credentials CONSTANT text := $re$[^/?[:space:]]*@$re$;
+    -- Digits that are followed by other text are the start of a password.
+    host_and_port CONSTANT text := $re$((?:[[][[:xdigit:]:.]+[]]|[[:alnum:]_.-]*)(?::[0-9]{1,5}(?![[:alnum:]]))?)$re$;
+    -- The punctuation at the end belongs to the sentence.
+    rest CONSTANT text := $re$(?:[^[:space:]"<>]*[^][:space:]"<>'`),.;:])?$re$;
+BEGIN
+    quoted := regexp_replace(quoted, slashes || credentials, E'\\1', 'g');
+    quoted := regexp_replace(quoted, slashes || host_and_port || rest, E'\\1\\2', 'g');
+    -- Python's urllib3 quotes the path without the host.
+    quoted := regexp_replace(quoted, '(url: /)' || rest, E'\\1', 'g');
+    RETURN regexp_replace(quoted, '[?][^[:space:]=?]+=' || rest, '', 'g');
 END;
 $$;

@@ -15,6 +15,9 @@ from pathlib import Path
 
 VTQ = os.environ.get("VTQ", Path(__file__).resolve().parents[2] / "target/debug/vtq")
 PG_BIN = Path(os.environ.get("VTQ_PG_BIN") or max(Path("/usr/lib/postgresql").glob("*/bin")))
+# The shared token of `serving`, and the header that presents it.
+TOKEN = "drill"
+AUTHORIZATION = {"Authorization": f"Bearer {TOKEN}"}
 # Neither PostgreSQL nor PgBouncer runs as root.
 USER = "nobody" if os.geteuid() == 0 else None
 
@@ -106,7 +109,7 @@ def beside(command, stderr=subprocess.DEVNULL, **how):
 @contextlib.contextmanager
 def serving():
     """Runs `vtq serve` while the block does, and gives its address."""
-    with beside([VTQ, "serve", "127.0.0.1:0"], stderr=subprocess.PIPE) as process:
+    with beside([VTQ, "serve", "127.0.0.1:0", "--token", TOKEN], stderr=subprocess.PIPE) as process:
         said = ""
         for line in process.stderr:
             said += line

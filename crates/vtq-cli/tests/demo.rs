@@ -120,7 +120,10 @@ fn custom_file_is_reported_in_plain_text_within_80_columns() {
     let file = temporary.0.join("own.ndjson");
     fs::write(&file, "{\"n\":1}\n\n[2]\n\"three\"\n4\nnull\n").unwrap();
 
-    let output = temporary.demo(&["--file", file.to_str().unwrap()]).output().unwrap();
+    let mut demo = temporary.demo(&["--file", file.to_str().unwrap()]);
+
+    // Without a terminal, the demo ignores the environment's database. This one does not exist.
+    let output = demo.env("PGHOST", &temporary.0).output().unwrap();
 
     assert_eq!(code(&output), Some(0));
     let (story, remarks) = (text(&output.stdout), text(&output.stderr));
@@ -200,8 +203,8 @@ fn queue_with_messages_is_not_dropped_without_confirmation() {
         command.args(args).env("DATABASE_URL", cluster.url()).output().unwrap()
     };
 
-    let first = run(&[]);
-    let second = run(&[]);
+    let first = run(&["--database-url", &cluster.url()]);
+    let second = run(&["--database-url", &cluster.url()]);
     let third = run(&["--yes"]);
 
     assert_eq!(code(&first), Some(0));

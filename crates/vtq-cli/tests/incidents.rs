@@ -122,7 +122,12 @@ impl Stage {
 fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     let mut response = String::new();
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes()).unwrap();
+    stream
+        .write_all(
+            format!("GET {path} HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer shared\r\n\r\n")
+                .as_bytes(),
+        )
+        .unwrap();
     stream.read_to_string(&mut response).unwrap();
     response
 }
@@ -251,7 +256,7 @@ async fn frozen_database_raises_an_alert_within_two_minutes_and_no_view_shows_it
         Stage { world: World::new().await, url: cluster.url(), client: connect(&cluster.url()).await };
     stage.sql("SELECT vtq.create_queue('orders')").await;
     // One server is only scraped, and the other only has visitors.
-    let servers = [(); 2].map(|()| stage.vtq(&["serve", "127.0.0.1:0"]));
+    let servers = [(); 2].map(|()| stage.vtq(&["serve", "127.0.0.1:0", "--token", "shared"]));
     let scraped = servers[0].http_address().await.parse().unwrap();
     let visited = servers[1].http_address().await.parse().unwrap();
     let is_well = async || {

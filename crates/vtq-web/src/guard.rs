@@ -54,7 +54,7 @@ pub(crate) async fn check(State(guard): State<Arc<Guard>>, request: Request, nex
     if !guard.is_private && !guard.is_allowed_host(headers) {
         let host = text(headers, &header::HOST).unwrap_or_default();
         let text = format!(
-            "Host name not allowed: {host:?}. Use localhost or an IP address, or add the name with vtq serve --host.\n"
+            "Host name not allowed: {host:?}. Use localhost or an IP address, or add the name with Page::host.\n"
         );
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }

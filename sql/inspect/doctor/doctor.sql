@@ -175,7 +175,7 @@ EXCEPTION
     WHEN OTHERS THEN
         RETURN QUERY
         SELECT CASE part WHEN 'health' THEN 'queue.unreadable' ELSE 'check.failed' END,
-            CASE WHEN part <> 'health' AND SQLSTATE = '42501' THEN 'note' ELSE 'warning' END,
+            'warning',
             coalesce('queue ' || queue, part),
             CASE part
                 WHEN 'health' THEN 'it is unreadable, so its health could not be checked: '

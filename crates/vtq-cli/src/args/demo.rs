@@ -6,7 +6,7 @@ use std::path::PathBuf;
 ///
 /// Starts a temporary PostgreSQL server, sends sample webhooks through a queue, and prints their outcomes. The server is
 /// removed at the end. If you specify a database, the demo uses it instead and leaves a queue named `demo` in it.
-/// On a terminal, it asks before it uses a database from DATABASE_URL or PGHOST.
+/// It uses a database from DATABASE_URL or PGHOST only with --yes, or after you confirm that on a terminal.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DemoArgs {
     /// Send the messages in this file, one JSON value per line, instead of the built-in sample

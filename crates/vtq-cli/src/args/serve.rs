@@ -9,12 +9,13 @@ use ipnet::IpNet;
 
 use super::duration::duration;
 use super::list::Item;
+use super::secret::Secret;
 
 /// Serve the web UI and the HTTP API
 ///
 /// The web UI shows queue health, statistics and error classes, with the equivalent CLI commands. --allow read also shows
 /// payloads and full error messages, which may quote payloads. --allow act enables pausing queues and retrying dead letters.
-/// Both require the token, which is included in the printed link.
+/// Every page requires a token. The printed link includes it, unless you set your own with VTQ_TOKEN.
 ///
 /// The JSON API is at /api/v1, and /api/v1/openapi.json describes it. Its clients use named tokens from `vtq token create`,
 /// whose scopes do not depend on --allow. `vtq audit` shows who did what.
@@ -25,7 +26,7 @@ use super::list::Item;
 Examples:
   # On this machine, with all rights
   vtq serve --allow read,act
-  # For remote access, which requires the token
+  # For remote access
   vtq serve 0.0.0.0:7979 --host queues.example.com")]
 pub(crate) struct ServeArgs {
     /// The address to listen on
@@ -43,10 +44,10 @@ pub(crate) struct PageArgs {
     pub(crate) allow: Vec<Right>,
     /// The access token [default: a random token for each start]
     #[arg(long, env = "VTQ_TOKEN", hide_env_values = true)]
-    pub(crate) token: Option<String>,
-    /// Reject anonymous requests on a loopback address too, and at /metrics
+    pub(crate) token: Option<Secret>,
+    /// Require a token for /metrics too
     ///
-    /// Use this behind a proxy on the same machine. Only /livez, /readyz and the API's description stay open.
+    /// Only /livez, /readyz and the API's description then stay open.
     #[arg(long)]
     pub(crate) require_token: bool,
     /// Take the user's name from this header of an authenticating proxy, such as X-Forwarded-User
@@ -60,7 +61,7 @@ pub(crate) struct PageArgs {
     /// How long to keep new audit entries; entries for producers and workers are kept for at most 7d [default: 90d]
     #[arg(long, value_name = "DURATION", value_parser = retention, allow_hyphen_values = true)]
     pub(crate) audit_retention: Option<Duration>,
-    /// Host names to accept in addition to localhost and IP addresses, such as the public name of a proxy
+    /// The public host names of a proxy, from whose pages forms are accepted
     #[arg(long, value_name = "NAME,...", value_delimiter = ',', value_parser = Item(NonEmptyStringValueParser::new()))]
     pub(crate) host: Vec<String>,
     /// The path under which a proxy publishes the web UI, such as /vtq [default: the X-Forwarded-Prefix header]

@@ -239,8 +239,7 @@ pub(crate) struct StartArgs {
 
     /// Serve /livez, /readyz, Prometheus /metrics and the web UI on this address
     ///
-    /// The web UI shows only statistics. On a non-loopback address, it requires the token in VTQ_TOKEN. /metrics needs
-    /// no token.
+    /// The web UI shows only statistics, and requires the token in VTQ_TOKEN. /metrics needs no token.
     #[arg(long, env = "VTQ_HTTP", value_name = "ADDRESS:PORT")]
     #[arg(help_heading = "Monitoring")]
     pub(crate) http: Option<SocketAddr>,

@@ -177,7 +177,7 @@ impl Pipe {
             None => why.clone(),
         };
         let shown = if self.output == Output::Hide { &why } else { &with_error };
-        self.pool.starts.count_failure(exited.spawned_at, shown, &self.log);
+        self.pool.starts.count_failure(exited.spawned_at, &why, shown, &self.log);
         // An earlier process may have run the message. After a release, every other old process could run it too.
         if context.has_started() {
             let text = format!(

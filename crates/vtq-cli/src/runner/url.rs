@@ -1,5 +1,6 @@
 //! `--url`: a POST per message.
 
+mod escapes;
 mod outage;
 mod probe;
 mod response;

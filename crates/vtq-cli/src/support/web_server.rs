@@ -10,6 +10,7 @@ use vtq::Vtq;
 use vtq::worker::WorkerHealth;
 use vtq_web::{Page, Rights};
 
+use crate::args::secret::Secret;
 use crate::args::serve::{PageArgs, Right};
 use crate::environment;
 
@@ -21,37 +22,34 @@ pub(crate) struct WebServer {
     listener: TcpListener,
     page: Page,
     pub(crate) address: SocketAddr,
-    /// The web UI's URL, with the token if there is one.
+    /// The web UI's URL, with the token only if this server has generated it.
     pub(crate) link: String,
 }
 
 impl WebServer {
-    /// Binds the address. Unless it is a loopback address, the web UI requires the token.
+    /// Binds the address. The web UI requires a token even on loopback, which a proxy may publish.
     pub(crate) async fn bind(vtq: &Vtq, listen: SocketAddr, args: &PageArgs) -> anyhow::Result<Self> {
         let listener =
             TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
         let address = listener.local_addr().context("cannot determine the listening address")?;
         let rights =
             Rights { may_read: args.allow.contains(&Right::Read), may_act: args.allow.contains(&Right::Act) };
-        let is_private = args.require_token || !address.ip().is_loopback();
         let host = match args.host.first() {
             Some(name) => format!("{name}:{}", address.port()),
             None => address.to_string(),
         };
-        let mut page = args.host.iter().fold(Page::new(vtq), |page, name| page.host(name.as_str()));
+        let mut page = args.host.iter().fold(Page::new(vtq).private(), |page, name| page.host(name.as_str()));
         let mut link = format!("http://{host}{}/", args.path_prefix.clone().unwrap_or_default());
         if let Some(prefix) = &args.path_prefix {
             page = page.path_prefix(prefix.clone());
         }
-        if is_private || rights != Rights::default() {
-            let token = args.token.clone().unwrap_or_else(new_token);
+        // An unset variable in a deployment's configuration often arrives as an empty one.
+        if let Some(token) = args.token.as_ref().map(Secret::as_str).filter(|token| !token.is_empty()) {
+            page = page.token(token, rights);
+        } else {
+            let token = new_token();
             page = page.token(&token, rights);
             link += &token_query(&token);
-        } else if let Some(token) = &args.token {
-            page = page.token(token, rights);
-        }
-        if is_private {
-            page = page.private();
         }
         if args.require_token {
             page = page.private_metrics();
@@ -102,7 +100,7 @@ impl WebServer {
 }
 
 /// Returns the query string that carries the token.
-fn token_query(token: &str) -> String {
+pub(crate) fn token_query(token: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     format!("?token={}", utf8_percent_encode(token, RESERVED))
 }

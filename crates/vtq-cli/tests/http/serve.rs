@@ -143,16 +143,32 @@ async fn purposes_for_all_queues_are_granted_without_naming_one() {
 }
 
 #[tokio::test]
-async fn loopback_server_accepts_its_token_without_allow() {
+async fn loopback_server_requires_a_token_and_prints_only_one_that_it_has_generated() {
     let site = Site::new().await;
-    let server = Server::start(site.db.url(), &["--token", "shared"]);
-    let status = async |token: &str| {
-        let request = client().get(format!("{}/api/v1/queues", server.address));
-        request.bearer_auth(token).send().await.unwrap().status()
-    };
+    for given in ["S3CRET", ""] {
+        let server = Server::start(site.db.url(), &["--token", given, "--allow", "read"]);
+        let status = async |path: &str, token: Option<&str>| {
+            let request = client().get(format!("{}{path}", server.address));
+            token
+                .into_iter()
+                .fold(request, |request, token| request.bearer_auth(token))
+                .send()
+                .await
+                .unwrap()
+                .status()
+        };
+        let log = server.log();
+        let printed = log.split_once("?token=").map(|(_, rest)| &rest[..32]);
 
-    assert_eq!(status("shared").await, 200);
-    assert_eq!(status("wrong").await, 401);
+        assert_eq!(printed.is_some(), given.is_empty(), "{log}");
+        for path in ["/", "/q/orders", "/api/v1/queues"] {
+            assert_eq!(status(path, printed.or(Some(given))).await, 200, "{path}");
+            assert_eq!(status(path, Some("wrong")).await, 401, "{path}");
+            assert_eq!(status(path, None).await, 401, "{path}");
+        }
+        assert_eq!(status("/?token=", None).await, 401);
+        assert_eq!(status("/metrics", None).await, 200);
+    }
 }
 
 /// A connection is closed only after a long time without a statement, so this also shows that nothing polls.

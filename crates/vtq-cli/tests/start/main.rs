@@ -34,6 +34,8 @@ mod results;
 #[cfg(feature = "all-tests")]
 mod schedule;
 #[cfg(feature = "all-tests")]
+mod secrets;
+#[cfg(feature = "all-tests")]
 mod server;
 #[cfg(feature = "all-tests")]
 mod signal;

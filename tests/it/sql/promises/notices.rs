@@ -124,28 +124,44 @@ async fn chat_text_mentions_nobody_and_fits_the_limits() {
     for (key, limit) in [("content", 2000), ("text", 4000)] {
         let text: String = s.value(&format!("SELECT message ->> '{key}' FROM vtq.alerts")).await;
         assert!(text.contains("q/1") && text.contains("everyone") && text.len() <= limit, "{text}");
-        assert!(text.contains("amqp://app:***(at)mq/"), "{text}");
+        assert!(text.contains("amqp://mq "), "{text}");
         assert!(!text.contains('@') && !text.contains("<!") && text.matches("```").count() == 2, "{text}");
     }
 }
 
 #[tokio::test]
 #[cfg(feature = "all-tests")]
-async fn no_key_of_a_chat_notice_has_the_password_of_a_url() {
-    let s = with_notices(r#"{"queue": "alerts", "chat": true}"#).await;
-    s.send().await;
+async fn notice_has_only_the_origin_of_each_url_and_the_dead_letter_has_all() {
+    for option in [r#""alerts""#, r#"{"queue": "alerts", "chat": true}"#] {
+        let s = with_notices(option).await;
+        for (quoted, expected) in [
+            ("amqp://app:S3CRET@mq/ and redis://:S3CRET@cache:6379", "amqp://mq and redis://cache:6379"),
+            ("smtp://ann@example.com:S3CRET@mail.", "smtp://mail."),
+            ("postgres://app:S3CRET/S3CRET@db/shop", "postgres://app"),
+            ("404 for url 'https://a.test/T1/S3CRET?key=S3CRET'", "404 for url 'https://a.test'"),
+            ("(http://[::1]:80#S3CRET), https://a.test?to=a@S3CRET", "(http://[::1]:80), https://a.test"),
+            (r#"{"url":"https:\/\/a.test\/S3CRET","n":1}"#, r#"{"url":"https:\/\/a.test","n":1}"#),
+            ("Cannot POST /hook?key=S3CRET&sig=S3CRET today", "Cannot POST /hook today"),
+            ("Max retries exceeded with url: /T1/S3CRET (reset)", "Max retries exceeded with url: / (reset)"),
+            ("is a/b = 3? No: x=1", "is a/b = 3? No: x=1"),
+        ] {
+            let id = s.send().await;
+            s.run(&format!(
+                "SELECT vtq.fail('q', msg_id, read_ct, jsonb_build_object('class', e, 'message', e))
+                FROM vtq.read('q'), concat($e${quoted}$e$) AS e"
+            ))
+            .await;
 
-    s.run(
-        r#"SELECT vtq.fail('q', msg_id, read_ct, '{
-            "class": "redis://:hunter2@cache smtp://ann@example.com:hunter2@mail",
-            "message": "amqp://app:hunter2@mq/ postgres://db/shop?password=hunter2&user=app"
-        }'::jsonb) FROM vtq.read('q')"#,
-    )
-    .await;
-
-    let notice: String = s.value("SELECT message::text FROM vtq.alerts").await;
-    assert!(!notice.contains("hunter2"), "{notice}");
-    assert!(notice.contains("amqp://app:***@mq/ postgres://db/shop?password=***&user=app"), "{notice}");
+            let notice: serde_json::Value =
+                s.value(&format!("SELECT message FROM vtq.alerts WHERE message -> 'msg_id' = '{id}'")).await;
+            assert_eq!(notice["error_message"], expected);
+            assert!(!notice.to_string().contains("S3CRET"), "{notice}");
+            let stored = format!(
+                "SELECT headers #>> '{{vtq_dead_letter,error_message}}' FROM vtq.q_dlq WHERE msg_id = {id}"
+            );
+            assert_eq!(s.value::<String>(&stored).await, quoted);
+        }
+    }
 }
 
 #[tokio::test]

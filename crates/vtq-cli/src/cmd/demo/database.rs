@@ -29,7 +29,7 @@ pub(super) enum Server {
 }
 
 impl Server {
-    /// Chooses the server. On a terminal, it asks before using one that only the environment names, because those
+    /// Chooses the server. One that only the environment names needs a confirmation, because those
     /// variables may have been set for another purpose.
     pub(super) fn choose(global: &Global, args: &DemoArgs) -> anyhow::Result<Self> {
         anyhow::ensure!(
@@ -46,8 +46,8 @@ impl Server {
         let question =
             format!("the environment names {name}. Install vtq there, instead of using a temporary server?");
         Ok(match ask(&question)? {
-            Some(false) => Self::Temporary,
-            Some(true) | None => Self::Specified,
+            Some(false) | None => Self::Temporary,
+            Some(true) => Self::Specified,
         })
     }
 }
@@ -162,7 +162,7 @@ async fn start(progress: &Progress, signals: &mut Signals) -> anyhow::Result<Opt
     };
     let cluster = match started.context("PostgreSQL's startup was interrupted")? {
         Err(error) if error.is_not_installed() => bail!(
-            "{error}. You can also set DATABASE_URL to an existing database, or run `docker compose up` in vtq's \
+            "{error}. You can also pass an existing database as --database-url, or run `docker compose up` in vtq's \
              source directory"
         ),
         cluster => cluster?,

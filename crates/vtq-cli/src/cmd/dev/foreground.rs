@@ -11,7 +11,7 @@ use super::{database, framework};
 use crate::args::serve::{PageArgs, Right};
 use crate::interrupt::Interrupt;
 use crate::output::Output;
-use crate::support::web_server::WebServer;
+use crate::support::web_server::{WebServer, token_query};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -24,7 +24,7 @@ pub(super) async fn serve(
     let interrupt = Interrupt::listen();
     let page = PageArgs {
         allow: vec![Right::Read, Right::Act],
-        token: Some(session.web_token().to_owned()),
+        token: Some(session.web_token().into()),
         require_token: true,
         ..PageArgs::default()
     };
@@ -32,7 +32,7 @@ pub(super) async fn serve(
     if web.address.port() != session.web_port() {
         output.remark(&format!("port {} was taken, so the web UI has another link", session.web_port()));
     }
-    announce(output, project, session, &web.link)?;
+    announce(output, project, session, &format!("{}{}", web.link, token_query(session.web_token())))?;
     tokio::select! {
         () = interrupt.requested(1) => Ok(()),
         ended = web.run(std::future::pending()) => ended,

@@ -11,6 +11,7 @@ use vtq::worker::WorkerHealth;
 use vtq::{Vtq, events};
 
 use crate::args::Global;
+use crate::args::secret::Secret;
 use crate::args::serve::PageArgs;
 use crate::environment::{is_set, variable};
 use crate::runner::log::{Line, Log};
@@ -64,8 +65,8 @@ impl<'a> Http<'a> {
 
     /// Returns `None` if the worker has to wait for the port.
     async fn bind(&self) -> anyhow::Result<Option<WebServer>> {
-        let token = variable("VTQ_TOKEN");
-        let needs_token = token.is_none() && !self.address.ip().is_loopback();
+        let token = variable("VTQ_TOKEN").as_deref().map(Secret::from);
+        let needs_token = token.is_none();
         let server = match WebServer::bind(
             &self.vtq,
             self.address,

@@ -167,21 +167,23 @@ impl Starts {
     }
 
     /// Counts a failed start. Processes that were starting together count once.
-    pub(super) fn count_failure(&self, spawned_at: Instant, why: &str, log: &Log) {
+    ///
+    /// The roles of all queues can read `why`. Only the worker's own log gets `details`, which may quote the process.
+    pub(super) fn count_failure(&self, spawned_at: Instant, why: &str, details: &str, log: &Log) {
         let failures = &mut self.state().failures;
         if failures.last_at.is_some_and(|at| spawned_at < at) {
             return;
         }
         failures.add();
-        let error = format!("a --pipe process failed to start: {why}");
+        let error = |text: &str| format!("a --pipe process failed to start: {text}");
         if self.started.is_empty() {
-            self.availability.set_error(&error, Instant::now());
+            self.availability.set_error(&error(why), Instant::now());
         }
-        log.emit(Line::new(events::PROCESS_NOT_STARTED, error));
+        log.emit(Line::new(events::PROCESS_NOT_STARTED, error(details)));
         // A program that binds a port can run only once, but that process can handle all messages of its pool.
         if self.worker.is_once && failures.count >= MAX_FAILED_STARTS && self.started.is_empty() {
             self.worker.give_up(format!(
-                "the --pipe command failed to start {} times in a row: {why}",
+                "the --pipe command failed to start {} times in a row: {details}",
                 failures.count
             ));
         } else if self.worker.started.is_empty() {

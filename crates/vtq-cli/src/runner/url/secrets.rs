@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use reqwest::header::HeaderValue;
+
+use super::escapes::Unescaped;
 
 /// Shorter strings are not redacted, because they would match inside ordinary words.
 const SHORTEST: usize = 4;
@@ -14,7 +15,7 @@ const KEY: usize = 16;
 
 /// The parts of a URL that may be secret. Receivers often quote them, as in "Cannot POST /hook?key=...".
 #[derive(Clone)]
-pub(super) struct Secrets(Vec<String>);
+pub(super) struct Secrets(Vec<Unescaped>);
 
 // `Debug` is not derived, because it would print the secrets.
 impl fmt::Debug for Secrets {
@@ -30,25 +31,37 @@ impl Secrets {
         let whole = format!("{path}?{query}");
         // A user name without a password is usually an API key.
         let password = url.password().unwrap_or(url.username());
-        let as_given = [&whole, path, query, password];
-        let mut pieces: Vec<String> = as_given.map(str::to_owned).into();
-        pieces.extend(as_given.map(|piece| percent_decode_str(piece).decode_utf8_lossy().into_owned()));
+        let mut pieces: Vec<String> = [&whole, path, query, password].map(str::to_owned).into();
+        // A receiver may or may not read a `+` as a space.
         pieces.extend(url.query_pairs().map(|(_, value)| value.into_owned()));
+        pieces.extend(query.split('&').filter_map(|pair| Some(pair.split_once('=')?.1.to_owned())));
         // Webhook URLs often have their key in a path segment.
         pieces.extend(
             url.path_segments().into_iter().flatten().filter(|part| part.len() >= KEY).map(str::to_owned),
         );
         let credentials = authorization.and_then(|value| value.to_str().ok()?.split_once(' '));
         pieces.extend(credentials.map(|(_, value)| value.to_owned()));
-        pieces.retain(|piece| piece.len() >= SHORTEST);
-        // Redact the longest first, because one secret may contain another.
-        pieces.sort_by_key(|piece| std::cmp::Reverse(piece.len()));
-        Self(pieces)
+        let forms = pieces.iter().flat_map(|piece| Unescaped::layers(piece));
+        Self(forms.filter(|form| form.len() >= SHORTEST).collect())
     }
 
-    /// Redacts the secrets in a text.
+    /// Redacts the secrets in a text, also where they are escaped.
     pub(super) fn hide(&self, text: &str) -> String {
-        self.0.iter().fold(text.to_owned(), |text, piece| text.replace(piece, "…"))
+        let mut found = Vec::new();
+        for layer in Unescaped::layers(text) {
+            found.extend(self.0.iter().flat_map(|secret| layer.find(secret)));
+        }
+        found.sort_by_key(|range| range.start);
+        let (mut hidden, mut end) = (String::new(), 0);
+        for range in found {
+            // One secret may contain another.
+            if range.start >= end {
+                hidden.push_str(&text[end..text.floor_char_boundary(range.start)]);
+                hidden.push('…');
+            }
+            end = end.max(text.ceil_char_boundary(range.end));
+        }
+        hidden + &text[end..]
     }
 }
 
@@ -76,6 +89,23 @@ mod tests {
             }
         }
         assert_eq!(secrets.hide("no such user on host"), "no such user on host");
+    }
+
+    #[test]
+    fn url_secrets_are_hidden_however_they_are_escaped() {
+        let url = Url::parse("https://host/in/T0KEN?v=1&sig=S3C%2FRET%3D+%C3%A4").unwrap();
+        let secrets = Secrets::of(&url, None);
+
+        for quoted in [
+            "/in/T0KEN?v=1&amp;sig=S3C%2FRET%3D+%C3%A4",
+            "&#x2F;in&#47;T0KEN&quest;v&equals;1&amp;amp;sig=S3C&sol;RET=+ä",
+            r"\/in\/T0KEN?v=1\u0026sig=S3C%2fRET%3d+%c3%a4",
+            r"\\\/in\\\/T0KEN",
+            r"S3C\x2fRET= \u00e4",
+            "%2Fin%2FT0KEN%3Fv%3D1%26sig%3DS3C%252FRET%253D%2B%25C3%25A4",
+        ] {
+            assert_eq!(secrets.hide(&format!("ä &lt;{quoted}&gt; 100%")), "ä &lt;…&gt; 100%", "{quoted}");
+        }
     }
 
     #[test]

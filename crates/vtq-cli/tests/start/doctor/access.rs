@@ -19,9 +19,27 @@ async fn a_role_is_granted_what_the_checks_need() {
         let finding = site.finding_at(&url, code).await;
         site.apply(&finding.fix.replace("QUEUE", "q")).await;
 
-        assert_eq!(finding.severity == "note", code == "check.failed", "{finding:?}");
+        assert_eq!(finding.severity, "warning", "{finding:?}");
         site.wait(&url, code, false).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipped_check_is_a_warning_that_a_monitoring_role_never_gets() {
+    let site = Site::new("{}").await;
+    let (role, _) = site.role().await;
+    site.sql("SELECT vtq.schedule_add('nightly', '0 0 * * *', 'q', '1'), vtq.fan_out('q', '{1}')").await;
+    let failed = "vtq._diagnose(NULL) WHERE code = 'check.failed'";
+
+    site.sql(&format!("SELECT vtq.grant('q', '{role}', 'work'); SET ROLE {role}")).await;
+    site.until(&format!("SELECT bool_and(severity = 'warning') FROM {failed}")).await;
+
+    site.sql(&format!(
+        "RESET ROLE; DROP OWNED BY {role}; SELECT vtq.grant('q', '{role}', 'read'); SET ROLE {role}"
+    ))
+    .await;
+    site.until(&format!("SELECT count(*) = 0 FROM {failed}")).await;
+    site.sql("RESET ROLE").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

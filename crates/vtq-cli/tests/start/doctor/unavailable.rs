@@ -38,9 +38,12 @@ async fn answer(mut stream: TcpStream) -> io::Result<()> {
 async fn pipe_program_that_cannot_start_is_reported() {
     let site = Site::new(r#"{"max_attempts": 1}"#).await;
     let program = r#"while read -r line; do echo '{"outcome":"done"}'; done"#;
-    let repair = async { fs::write(site.world.path("app.sh"), program).unwrap() };
+    let repair = async {
+        assert_eq!(site.world.count("vtq._worker WHERE unavailable_handlers::text LIKE '%app.sh%'").await, 0);
+        fs::write(site.world.path("app.sh"), program).unwrap();
+    };
 
-    fails_until_repaired(&site, &["--pipe", "sh app.sh"], "app.sh", repair).await;
+    fails_until_repaired(&site, &["--pipe", "sh app.sh"], "failed to start", repair).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
