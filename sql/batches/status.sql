@@ -249,3 +249,19 @@ EXCEPTION WHEN insufficient_privilege OR undefined_table OR lock_not_available O
     RETURN jsonb_build_object('batch_id', batch_id);
 END;
 $$;
+
+-- vtq._batch_of: the batch of a queued message; null if it has none.
+--   raises   VT001, 22023
+CREATE OR REPLACE FUNCTION vtq._batch_of(queue text, msg_id bigint)
+RETURNS bigint
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    batch_id bigint;
+BEGIN
+    EXECUTE format('SELECT m.batch_id FROM vtq.%I AS m WHERE m.msg_id = $1', (vtq._setting(queue)).queue) INTO batch_id USING msg_id;
+    RETURN batch_id;
+END;
+$$;

@@ -178,7 +178,7 @@ BEGIN
             "name": "_idempotency_key", "queue_column": "queue", "rename": "follow", "drop": "delete",
             "flush": "delete", "subscriber": "read", "subject": "idempotency keys", "owner_writes": "maintenance",
             "grants": [{"to": ["serve"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]}],
-            "lifetime": "Maintenance deletes a row after two days, once its unique key is free."
+            "lifetime": "Maintenance deletes a row 24 hours after its messages have ended."
         },
         {
             "name": "_result", "queue_column": "queue", "rename": "follow", "drop": "delete", "purge": "update",

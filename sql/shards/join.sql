@@ -232,6 +232,7 @@ BEGIN
         END;
     END LOOP;
     RETURN QUERY SELECT t.unique_key FROM vtq._taken AS t WHERE t.until > statement_timestamp();
+    RETURN QUERY SELECT k.shard_key FROM vtq._idempotency_key AS k WHERE k.shard_key IS NOT NULL;
     RETURN QUERY SELECT substr(r.lane, 3) FROM vtq._rate AS r WHERE r.lane <> '' AND r.used_until > statement_timestamp()
     UNION SELECT substr(r.lane, 3) FROM vtq._durable_rate AS r WHERE r.lane <> '' AND r.used_until > statement_timestamp();
 END;

@@ -71,6 +71,8 @@ enum Lack {
     Scope,
     Queue(String),
     AllQueues,
+    /// The queue that a job has moved to. The caller may not know its name.
+    NewQueue,
 }
 
 impl fmt::Display for Denied {
@@ -82,6 +84,9 @@ impl fmt::Display for Denied {
             }
             (Some(token), Lack::AllQueues) => {
                 write!(f, "token \"{token}\" is limited to queues, so it may not add messages to a batch")
+            }
+            (Some(token), Lack::NewQueue) => {
+                write!(f, "the job has moved to a queue that token \"{token}\" does not apply to")
             }
             (None, _) => write!(f, "this request needs a token with the scope {}", self.scope),
         }
@@ -176,6 +181,11 @@ impl Access {
     pub(crate) fn require(&self, scope: Scope, queue: &str) -> Result<(), Denied> {
         self.require_scope(scope)?;
         if self.covers(queue) { Ok(()) } else { Err(self.denied(scope, Lack::Queue(queue.to_owned()))) }
+    }
+
+    /// The rejection of a signal for a job that has left the caller's queues.
+    pub(crate) fn denied_after_move(&self) -> Denied {
+        self.denied(Scope::Send, Lack::NewQueue)
     }
 
     fn denied(&self, scope: Scope, lack: Lack) -> Denied {

@@ -36,10 +36,17 @@ pub(crate) use self::state::PATH;
 use crate::auth::Auth;
 use crate::guard::{Guard, set_security_headers};
 use crate::shutdown::Shutdown;
+use crate::upkeep::Upkeep;
 use crate::watch::Watch;
 
 /// All routes, relative to [`PATH`].
-pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shutdown: Shutdown) -> Router {
+pub(crate) fn router(
+    watch: Arc<Watch>,
+    guard: Arc<Guard>,
+    auth: Arc<Auth>,
+    shutdown: Shutdown,
+    upkeep: Upkeep,
+) -> Router {
     let api = Arc::new(Api {
         vtq: watch.priority_vtq.clone(),
         watch,
@@ -49,6 +56,7 @@ pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shut
         status_polls: Slots::new(MAX_STATUS_POLLS),
         changes: Arc::default(),
         shutdown,
+        upkeep,
     });
     let routes = [
         (Scope::View, routes!(queues::list_queues)),

@@ -23,6 +23,7 @@ mod server;
 mod shutdown;
 mod sign_in;
 mod unread_body;
+mod upkeep;
 mod view;
 mod watch;
 mod words;
@@ -34,6 +35,7 @@ use std::time::Duration;
 use axum::http::HeaderName;
 use axum::{Router, middleware};
 use tokio::net::TcpListener;
+use tokio_util::task::AbortOnDropHandle;
 use vtq::Vtq;
 use vtq::worker::WorkerHealth;
 
@@ -45,6 +47,7 @@ use crate::auth::{Auth, AuthOptions, TrustedProxy};
 use crate::guard::Guard;
 use crate::search::TimeLimits;
 use crate::shutdown::Shutdown;
+use crate::upkeep::Upkeep;
 use crate::watch::Watch;
 
 /// A builder for the web UI and the HTTP API. Both accept the [named tokens](Vtq::create_token) of the database.
@@ -152,27 +155,33 @@ impl Page {
     ///
     /// If the web UI allows changes, a background task advances paced redrives until the router is dropped.
     pub fn router(self) -> Router {
-        self.build(Shutdown::default())
+        self.build(Shutdown::default(), Upkeep::default())
     }
 
     /// Serves requests until `stop` completes. It then ends long polls, finishes the accepted requests within 20 s, and
     /// releases the messages that it could not deliver.
     ///
+    /// Unlike [`Self::router`], it also fires the schedules and runs the maintenance of the queues that clients read.
+    ///
     /// # Errors
     /// Returns an error if the listening socket cannot be closed cleanly.
     pub async fn serve(self, listener: TcpListener, stop: impl Future<Output = ()>) -> std::io::Result<()> {
         let shutdown = Shutdown::default();
-        server::run(listener, self.build(shutdown.clone()), shutdown, stop).await
+        let upkeep = Upkeep::default();
+        let work = upkeep.clone().run(self.vtq.leaving_one_connection());
+        let _work =
+            AbortOnDropHandle::new(tokio::spawn(shutdown.begun.clone().run_until_cancelled_owned(work)));
+        server::run(listener, self.build(shutdown.clone(), upkeep), shutdown, stop).await
     }
 
-    fn build(self, shutdown: Shutdown) -> Router {
+    fn build(self, shutdown: Shutdown, upkeep: Upkeep) -> Router {
         let mut watch = Watch::new(self.vtq.clone(), self.worker);
         watch.search_limits = self.search_limits;
         if self.auth.allows_changes() {
             watch.redrives.start(&self.vtq);
         }
         let auth = Arc::new(Auth::new(self.vtq, self.auth, shutdown.tasks.clone()));
-        let routes = routes::router(Arc::new(watch), Arc::new(self.guard), auth, shutdown.clone());
+        let routes = routes::router(Arc::new(watch), Arc::new(self.guard), auth, shutdown.clone(), upkeep);
         proxy::router(routes, self.path_prefix)
             .layer(middleware::from_fn_with_state(shutdown, shutdown::run_to_completion))
             .layer(middleware::map_request(unread_body::discard_later))

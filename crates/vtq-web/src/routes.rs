@@ -36,6 +36,7 @@ use crate::guard::{self, Guard};
 use crate::query_error::QueryError;
 use crate::search::criteria::{Params, Search};
 use crate::shutdown::Shutdown;
+use crate::upkeep::Upkeep;
 use crate::view::queue_list::Selection;
 use crate::view::{self, Visitor};
 use crate::watch::{Snapshot, Watch};
@@ -49,8 +50,14 @@ use self::rejection::Rejection;
 const OVERVIEW_WAIT: Duration = Duration::from_secs(8);
 
 /// All routes, behind the guard.
-pub(crate) fn router(watch: Arc<Watch>, guard: Arc<Guard>, auth: Arc<Auth>, shutdown: Shutdown) -> Router {
-    let api = api::router(watch.clone(), guard.clone(), auth.clone(), shutdown);
+pub(crate) fn router(
+    watch: Arc<Watch>,
+    guard: Arc<Guard>,
+    auth: Arc<Auth>,
+    shutdown: Shutdown,
+    upkeep: Upkeep,
+) -> Router {
+    let api = api::router(watch.clone(), guard.clone(), auth.clone(), shutdown, upkeep);
     Router::new()
         .route("/", get(overview))
         .route("/go", get(go))

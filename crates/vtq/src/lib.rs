@@ -42,6 +42,7 @@ mod message;
 mod name;
 pub mod results;
 pub mod schedule;
+mod served;
 mod shards;
 #[doc(hidden)]
 pub mod signals;

@@ -19,7 +19,7 @@ use serde_json::{Map, Value};
 use tokio_postgres::types::FromSqlOwned;
 
 pub use self::cron::Cron;
-pub(crate) use self::due::{Due, due, due_for};
+pub(crate) use self::due::{Due, due, due_for, due_in};
 pub use self::info::{ScheduleInfo, ScheduleState};
 #[doc(hidden)]
 pub use self::interval::readable;

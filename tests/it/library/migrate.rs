@@ -168,6 +168,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (23, "add_floors"),
             (24, "record_key_kinds"),
             (25, "add_holds"),
+            (26, "record_idempotent_sends"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -259,6 +260,7 @@ async fn second_migration_changes_nothing() {
         "add_floors",
         "record_key_kinds",
         "add_holds",
+        "record_idempotent_sends",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

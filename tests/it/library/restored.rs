@@ -29,7 +29,8 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 25] = [
+const ALL: [(i32, &str); 26] = [
+const ALL: [(i32, &str); 26] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -55,6 +56,7 @@ const ALL: [(i32, &str); 25] = [
     (23, "add_floors"),
     (24, "record_key_kinds"),
     (25, "add_holds"),
+    (26, "record_idempotent_sends"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

@@ -60,16 +60,76 @@ async fn request_is_compared_after_its_message_is_deleted_and_its_queue_renamed(
 }
 
 #[tokio::test]
-async fn key_is_free_after_a_rejection_or_a_cancellation() {
+async fn key_is_free_after_a_rejection() {
     let site = Site::new().await;
     send(&site, "orders/messages", "k", r#"{"payload": 1, "options": {"priority": 9}}"#).await.json(400);
 
     send(&site, "orders/messages/raw", "k", 2).await.json(201);
-    site.queue.cancel(1).await.unwrap();
-    send(&site, "orders/messages/raw", "k", 3).await.json(201);
+}
 
-    send(&site, "orders/messages/raw", "k", 2).await.problem(422, "idempotency_key_reused");
-    assert_eq!(payloads(&site).await, "3");
+#[tokio::test]
+async fn repetition_gets_the_first_ids_however_the_messages_have_ended() {
+    let site = Site::new().await;
+    let bulk = json!({"messages": [{"payload": 1}, {"payload": 2}, {"payload": 3, "unique_key": "u"}, {"payload": 4}]});
+    send(&site, "orders/messages/bulk", "k", &bulk).await.json(201);
+    site.sql(
+        r#"SELECT vtq.read('orders', qty => 2); SELECT vtq.ack_one('orders', 1, 1), vtq.dead_letter('orders', 2, 1);
+        SELECT vtq.cancel('orders', 3), vtq.move_all('orders', 'other', '{"msg_id": [4]}')"#,
+    )
+    .await;
+
+    let repeated = send(&site, "orders/messages/bulk", "k", &bulk).await.json(200);
+
+    assert_eq!(
+        repeated["messages"],
+        json!([1, 2, 3, 4].map(|id| json!({"msg_id": id, "outcome": "skipped"})))
+    );
+    send(&site, "orders/messages", "new", json!({"payload": 5, "unique_key": "u"})).await.json(201);
+    assert_eq!(payloads(&site).await, "5");
+}
+
+#[tokio::test]
+async fn key_belongs_to_the_name_of_its_token() {
+    let site = Site::new().await;
+    send(&site, "orders/messages/raw", "k", 1).await.json(201);
+    let send_with_new_secret = async || {
+        site.vtq.revoke_token("shop").await.unwrap();
+        let token = site.token("shop", &[Scope::Send], None).await;
+        site.call(
+            api("POST", "/queues/orders/messages/raw", Some(&token)).header("idempotency-key", "k"),
+            "1",
+        )
+        .await
+    };
+
+    assert_eq!(send_with_new_secret().await.json(201)["msg_id"], 2);
+    assert_eq!(send_with_new_secret().await.json(200)["msg_id"], 2);
+}
+
+#[tokio::test]
+async fn request_that_the_previous_release_has_received_is_not_sent_again() {
+    let site = Site::new().await;
+    let requests = [
+        ("orders/messages", "one", json!({"payload": 1})),
+        ("orders/messages/bulk", "many", json!({"messages": [{"payload": 2}, {"payload": 3}]})),
+    ];
+    for (path, key, body) in &requests {
+        send(&site, path, key, body).await.json(201);
+    }
+    site.sql(
+        r#"CREATE TEMPORARY TABLE request AS TABLE vtq._idempotency_key; TRUNCATE vtq._idempotency_key, vtq.orders;
+        SELECT vtq._enqueue_once(m.messages, '{"queue": "orders"}', r.digest) FROM request AS r JOIN (VALUES
+            (1, '[{"payload": 1, "unique_key": "one"}]'::jsonb),
+            (2, '[{"payload": 2, "unique_key": "{many}:0"}, {"payload": 3, "unique_key": "{many}:1"}]')
+        ) AS m (length, messages) ON m.length = cardinality(r.msg_ids)"#,
+    )
+    .await;
+
+    for (path, key, body) in &requests {
+        send(&site, path, key, body).await.json(200);
+    }
+
+    assert_eq!(site.sql("SELECT count(*) FROM vtq.orders").await, "3");
 }
 
 #[tokio::test]
@@ -88,17 +148,26 @@ async fn one_of_several_concurrent_requests_gets_the_key() {
 }
 
 #[tokio::test]
-async fn old_records_are_deleted_once_their_keys_are_free() {
+async fn key_stays_in_use_for_a_day_after_its_message_has_ended() {
     let site = Site::new().await;
-    for key in ["free", "queued"] {
+    for key in ["ended", "queued", "unused"] {
         send(&site, "orders/messages/raw", key, 1).await.json(201);
     }
-    site.sql("SELECT vtq.cancel('orders', 1); UPDATE vtq._idempotency_key SET check_at = now()").await;
+    let pass = async |time: &str| {
+        let sql = format!("UPDATE vtq._idempotency_key SET check_at = check_at - '{time}'::interval");
+        site.sql(&sql).await
+    };
+    site.sql("SELECT vtq.cancel('orders', 1), vtq.cancel('orders', 3)").await;
+    for time in ["30 days", "23 hours"] {
+        pass(time).await;
+        site.queue.maintain().await.unwrap();
+        send(&site, "orders/messages/raw", "ended", 1).await.json(200);
+    }
 
-    send(&site, "orders/messages/raw", "new", 1).await.json(201);
+    pass("1 hour").await;
 
-    let kept = "SELECT string_agg(unique_key, ' ' ORDER BY unique_key) FROM vtq._idempotency_key WHERE check_at > now()";
-    assert_eq!(site.sql(kept).await, "new queued");
+    send(&site, "orders/messages/raw", "ended", 2).await.json(201);
+    send(&site, "orders/messages/raw", "queued", 1).await.json(200);
     assert_eq!(site.sql("SELECT count(*) FROM vtq._idempotency_key").await, "2");
 }
 
@@ -117,9 +186,8 @@ async fn requests_are_compared_on_every_shard_by_a_limited_role() {
     owner.join_shards().await.unwrap();
     dbs[0].client().await.batch_execute(&format!("CREATE ROLE {role}")).await.unwrap();
     for db in &dbs {
-        let grants = format!(
-            "SELECT vtq.grant('orders', '{role}', p) FROM unnest('{{serve,send_unique}}'::text[]) AS p"
-        );
+        let grants =
+            format!("SELECT vtq.grant('orders', '{role}', p) FROM unnest('{{serve,send}}'::text[]) AS p");
         db.client().await.batch_execute(&grants).await.unwrap();
     }
     let token = owner.create_token("app", &[Scope::Send], None).await.unwrap();

@@ -6,7 +6,7 @@ use vtq::QueueName;
 use vtq::admin::Scope;
 
 use crate::actions::{FAIL, PARENT, submit};
-use crate::site::{Site, request};
+use crate::site::{Site, api, request};
 
 /// Returns the local addresses that follow `prefix` in a page.
 fn addresses(page: &str, prefix: &str) -> Vec<String> {
@@ -61,4 +61,20 @@ async fn search_box_covers_exactly_the_queues_of_the_token() {
 
     assert_eq!([">a/1<", ">b/1<", ">c/1<"].map(|job| page.contains(job)), [true, true, false], "{page}");
     assert!(page.contains("/q/b/messages?search=4711"), "{page}");
+}
+
+#[tokio::test]
+async fn signal_follows_a_move_only_into_the_queues_of_its_token() {
+    let site = Site::new().await;
+    site.sql(r#"SELECT vtq.send('orders', '1'); SELECT vtq.move_all('orders', 'other', '{"msg_id": [1]}')"#)
+        .await;
+    let signal = async |name: &str, queues: &str| {
+        let token = site.sql(&format!("SELECT vtq.create_token('{name}', '{{send}}', '{queues}')")).await;
+        site.call(api("POST", "/queues/orders/messages/1/signals/approved", Some(&token)), "").await
+    };
+
+    let detail = signal("one", "{orders}").await.problem(403, "forbidden");
+
+    assert!(detail.contains("has moved") && !detail.contains("other"), "{detail}");
+    assert_eq!(signal("both", "{orders,other}").await.json(200)["outcome"], "stored");
 }

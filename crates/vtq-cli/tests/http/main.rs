@@ -51,6 +51,8 @@ mod site;
 #[cfg(feature = "all-tests")]
 mod steps;
 #[cfg(feature = "all-tests")]
+mod upkeep;
+#[cfg(feature = "all-tests")]
 mod web_ui;
 #[cfg(feature = "all-tests")]
 mod webhooks;

@@ -45,19 +45,14 @@ impl NewMessage {
         self.headers.as_ref().is_some_and(|headers| headers.contains_key(BATCH_HEADER))
     }
 
-    fn convert(self, idempotency_key: Option<String>) -> Result<Outgoing, Problem> {
-        if idempotency_key.is_some() && self.unique_key.is_some() {
-            return Err(Problem::invalid(
-                "Idempotency-Key sets the unique key, so unique_key must be omitted",
-            ));
-        }
+    fn convert(self) -> Result<Outgoing, Problem> {
         let mut message = Outgoing::new(&self.payload)?;
         let mut headers = self.headers.unwrap_or_default();
         headers.extend(self.kind.map(|kind| (KIND_HEADER.to_owned(), text_of(&kind))));
         if !headers.is_empty() {
             message = message.headers_json(&text_of(&headers))?;
         }
-        message = set(message, self.unique_key.or(idempotency_key), Outgoing::unique_key);
+        message = set(message, self.unique_key, Outgoing::unique_key);
         message = set(message, self.group_key, Outgoing::group_key);
         Ok(set(message, self.exclusive_key, Outgoing::exclusive_key))
     }
@@ -125,26 +120,18 @@ struct Submission {
 
 impl Submission {
     async fn send(self, api: &Api, target: &Target) -> Result<(StatusCode, Vec<Sent>), Problem> {
-        let Self { messages, mut options, idempotency, is_bulk } = self;
+        let Self { messages, options, idempotency, is_bulk } = self;
         if options.batch_id.is_some() || messages.iter().any(NewMessage::names_batch) {
             target.access.require_for_batch_members()?;
         }
-        if idempotency.is_some() {
-            options.unique_for_seconds.get_or_insert(idempotency::RETENTION_SECONDS);
-        }
         let options = options.convert()?;
-        let key = idempotency.as_ref().map(|idempotency| idempotency.key.as_str());
-        let convert = |(index, message): (usize, NewMessage)| match is_bulk {
-            // The braces are a tag, which keeps the keys on one shard.
-            true => message
-                .convert(key.map(|key| format!("{{{key}}}:{index}")))
-                .map_err(|problem| problem.at(index)),
-            false => message.convert(key.map(str::to_owned)),
+        let convert = |(index, message): (usize, NewMessage)| {
+            message.convert().map_err(|problem| if is_bulk { problem.at(index) } else { problem })
         };
         let messages: Vec<Outgoing> =
             messages.into_iter().enumerate().map(convert).collect::<Result<_, _>>()?;
         let reports = match (idempotency, messages.as_slice()) {
-            (Some(idempotency), _) => idempotency.send(&target.queue, &messages, &options).await,
+            (Some(idempotency), _) => idempotency.send(target, &messages, &options).await,
             (None, [only]) if !is_bulk => {
                 target.queue.send_report(only, &options).await.map(|report| vec![report]).map_err(Into::into)
             }
@@ -160,7 +147,7 @@ impl Submission {
     post, path = "/queues/{queue}/messages", tag = "Sending", params(QueueParam, IdempotencyParam), request_body = SendRequest,
     responses(
         (status = 201, description = "A message was created.", body = Sent),
-        (status = 200, description = "The unique key was in use, so no message was created.", body = Sent),
+        (status = 200, description = "The unique key or the idempotency key was in use, so no message was created.", body = Sent),
         (status = 422, description = "The idempotency key is in use for another request."),
     ),
 )]
@@ -232,7 +219,7 @@ pub(super) async fn send_raw(
     post, path = "/queues/{queue}/messages/bulk", tag = "Sending", params(QueueParam, IdempotencyParam), request_body = BulkRequest,
     responses(
         (status = 201, description = "At least one message was created.", body = BulkSent),
-        (status = 200, description = "All unique keys were in use, so no message was created.", body = BulkSent),
+        (status = 200, description = "All unique keys or the idempotency key were in use, so no message was created.", body = BulkSent),
         (status = 422, description = "The idempotency key is in use for another request."),
     ),
 )]

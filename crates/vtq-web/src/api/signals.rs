@@ -58,8 +58,7 @@ pub(super) async fn send_signal(
     Path(NameParam { name }): Path<NameParam>,
     Text(body): Text,
 ) -> Result<Json<Signalled>, Problem> {
-    let outcome = target.queue.signal(msg_id, &name, &value_of(body)?).await?;
-    answer(&api, &target, &name, outcome, Some(msg_id)).await
+    signal(&api, &target, (Some(msg_id), None), &name, body).await
 }
 
 /// Send a signal by unique key
@@ -81,8 +80,7 @@ pub(super) async fn send_signal_by_key(
     Path(NameParam { name }): Path<NameParam>,
     Text(body): Text,
 ) -> Result<Json<Signalled>, Problem> {
-    let (outcome, msg_id) = target.queue.signal_by_key(&unique_key, &name, &value_of(body)?).await?;
-    answer(&api, &target, &name, outcome, msg_id).await
+    signal(&api, &target, (None, Some(&unique_key)), &name, body).await
 }
 
 fn value_of(body: String) -> Result<Box<RawValue>, Problem> {
@@ -90,13 +88,16 @@ fn value_of(body: String) -> Result<Box<RawValue>, Problem> {
         .map_err(|error| Problem::invalid(format!("the body is not JSON: {error}")))
 }
 
-async fn answer(
+/// Signals the job with this ID or unique key.
+async fn signal(
     api: &Api,
     target: &Target,
+    job: (Option<i64>, Option<&str>),
     name: &str,
-    outcome: SignalOutcome,
-    msg_id: Option<i64>,
+    body: String,
 ) -> Result<Json<Signalled>, Problem> {
+    let sent = target.queue.signal_within(target.access.queues(), job, name, &value_of(body)?).await?;
+    let (outcome, msg_id) = sent.ok_or_else(|| target.access.denied_after_move())?;
     let queue = target.name();
     let not_found = |detail| Problem::new(StatusCode::NOT_FOUND, "message_not_found", detail);
     let msg_id = msg_id.ok_or_else(|| {

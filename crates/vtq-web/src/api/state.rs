@@ -9,6 +9,7 @@ use super::long_poll::{LongPolls, Slots};
 use crate::auth::Auth;
 use crate::guard::Guard;
 use crate::shutdown::Shutdown;
+use crate::upkeep::Upkeep;
 use crate::watch::Watch;
 
 pub(crate) const PATH: &str = "/api/v1";
@@ -24,4 +25,5 @@ pub(super) struct Api {
     pub(super) status_polls: Slots,
     pub(super) changes: Arc<Changes>,
     pub(super) shutdown: Shutdown,
+    pub(super) upkeep: Upkeep,
 }

@@ -18,6 +18,7 @@ use super::extract::{Json, Path, QueueParam, optional_seconds, seconds, set, wit
 use super::handover::Handover;
 use super::problem::Problem;
 use super::state::Api;
+use crate::query_error::QueryError;
 use crate::shutdown::StopWaiting;
 
 const MAX_READ_MESSAGES: usize = 100;
@@ -100,7 +101,9 @@ pub(super) async fn read(
     let options = set(options, timeout, ReadOptions::visibility_timeout);
     let read = || async {
         target.reauthorize(&api).await?;
-        Ok(target.queue.read_any_shard(&options).await?)
+        let messages = target.queue.read_any_shard(&options).await?;
+        api.upkeep.note_read(target.name());
+        Ok(messages)
     };
     let messages = match api.long_polls.reserve(request.wait_seconds, stop)? {
         Some(slot) => api.long_polls.poll(target.name(), &slot, read).await?,
@@ -145,6 +148,19 @@ impl<S: Send + Sync> FromRequestParts<S> for Leased {
 }
 
 impl Leased {
+    /// Records an outcome. If that ends the message's batch, it then sends the follow-ups.
+    async fn settle<T>(&self, outcome: impl Future<Output = vtq::Result<T>>) -> Result<T, Problem> {
+        let batch = self.queue.batch_of(self.lease.id).await?;
+        let settled = outcome.await?;
+        // The outcome is stored, so the request succeeds. A later read or maintenance ends the batch instead.
+        if let Some(batch) = batch
+            && let Err(error) = self.queue.finish_batch(batch).await
+        {
+            tracing::warn!("{}", QueryError::from(error));
+        }
+        Ok(settled)
+    }
+
     /// Records an action that took effect, or reports that the lease was lost.
     async fn finish(&self, action: &'static str, was_held: bool) -> Result<(), Problem> {
         let Lease { id, read_ct } = self.lease;
@@ -203,8 +219,8 @@ pub(super) async fn ack(
     Json(AckRequest { result }): Json<AckRequest>,
 ) -> Result<StatusCode, Problem> {
     let settled = match result {
-        Some(result) => leased.queue.ack_with_result(leased.lease, &result).await?,
-        None => leased.queue.ack(leased.lease).await?,
+        Some(result) => leased.settle(leased.queue.ack_with_result(leased.lease, &result)).await?,
+        None => leased.settle(leased.queue.ack(leased.lease)).await?,
     };
     // The next message of a group may be ready now.
     api.long_polls.wake(leased.target.name());
@@ -248,12 +264,13 @@ pub(super) async fn fail(leased: Leased, Json(request): Json<FailRequest>) -> Re
         (Some(true), Some(_)) => {
             return Err(Problem::invalid("a permanent failure cannot have retry_after_seconds"));
         }
-        (Some(true), None) => match queue.dead_letter(lease, Reason::PermanentFailure, Some(&failure)).await?
-        {
-            Settled::Done => Fate::Dead,
-            Settled::LeaseLost => Fate::LeaseLost,
-        },
-        _ => queue.fail(lease, &set(failure, retry_after, Failure::retry_after)).await?,
+        (Some(true), None) => {
+            match leased.settle(queue.dead_letter(lease, Reason::PermanentFailure, Some(&failure))).await? {
+                Settled::Done => Fate::Dead,
+                Settled::LeaseLost => Fate::LeaseLost,
+            }
+        }
+        _ => leased.settle(queue.fail(lease, &set(failure, retry_after, Failure::retry_after))).await?,
     };
     leased.finish_with("fail", fate).await
 }
@@ -281,7 +298,7 @@ pub(super) async fn defer(
     Json(request): Json<DeferRequest>,
 ) -> Result<Json<Outcome>, Problem> {
     let delay = seconds("delay_seconds", request.delay_seconds)?;
-    let fate = leased.queue.defer(leased.lease, delay, request.reason.as_deref()).await?;
+    let fate = leased.settle(leased.queue.defer(leased.lease, delay, request.reason.as_deref())).await?;
     leased.finish_with("defer", fate).await
 }
 
@@ -300,11 +317,13 @@ pub(super) struct ExtendRequest {
     responses((status = 204, description = "The lease is extended."), (status = 409, description = "The lease was lost.")),
 )]
 pub(super) async fn extend(
+    State(api): State<Arc<Api>>,
     leased: Leased,
     Json(request): Json<ExtendRequest>,
 ) -> Result<StatusCode, Problem> {
     let timeout = optional_seconds("visibility_timeout_seconds", request.visibility_timeout_seconds)?;
     let held = leased.queue.extend(&[leased.lease], timeout).await?;
+    api.upkeep.note_read(leased.target.name());
     leased.finish("extend", !held.is_empty()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -248,7 +248,7 @@ pub(crate) async fn signal_by_key<C: Driver>(
     Ok((signal_outcome(outcome), id.parse().ok()))
 }
 
-fn signal_outcome(word: &str) -> SignalOutcome {
+pub(crate) fn signal_outcome(word: &str) -> SignalOutcome {
     match word {
         "stored" => SignalOutcome::Stored,
         "duplicate" => SignalOutcome::Duplicate,

@@ -147,5 +147,11 @@ pub(crate) async fn due_for<C: Caller>(client: &C, queues: &[&str], qty: i32) ->
     rows.iter().map(Due::read).collect()
 }
 
+/// Like [`due_for`], but never lists the schedules of other queues.
+pub(crate) async fn due_in<C: Caller>(client: &C, queues: &[&str], qty: i32) -> Result<Vec<Due>> {
+    let rows = call::rows(client, "look up due schedules", sql::DUE_IN, &[&queues, &qty]).await?;
+    rows.iter().map(Due::read).collect()
+}
+
 #[cfg(test)]
 mod tests;

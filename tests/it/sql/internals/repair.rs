@@ -43,11 +43,13 @@ async fn doctor_reports_a_suspended_queue_that_still_needs_ddl() {
 }
 
 /// The columns whose names suggest an ID, and the sequences, that `vtq._id_columns` omits on purpose.
-const UNLISTED: [&str; 10] = [
+const UNLISTED: [&str; 11] = [
     // Its rows name a queue as it was called at the time.
     "vtq._audit.msg_ids",
     // A time.
     "vtq._floors_until",
+    // They are only repeated to a client, and identify no row.
+    "vtq._idempotency_key.msg_ids",
     // These are positions to search from.
     "vtq._low_water.first_msg_ids",
     // This is the schema revision.

@@ -3,27 +3,25 @@
 use axum::http::{HeaderMap, StatusCode};
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
-use vtq::{Outgoing, Queue, SendOptions, SendReport};
+use vtq::{Outgoing, SendOptions, SendReport};
 
+use crate::api::authorize::Target;
 use crate::api::problem::Problem;
 use crate::exact_json::ExactJson;
-
-/// How long a key stays in use after its message succeeds, unless the request sets another time.
-pub(super) const RETENTION_SECONDS: f64 = 24.0 * 3600.0;
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code)]
 pub(super) struct IdempotencyParam {
-    /// Makes a repeated request return the same messages. It becomes their unique key, and stays in use for 24 hours after
-    /// they succeed.
+    /// Makes a repeated request return the same messages. It belongs to the token's name, and stays in use for 24 hours
+    /// after they end.
     #[param(rename = "Idempotency-Key", min_length = 1, max_length = 255, nullable = false)]
     key: Option<String>,
 }
 
 /// A key, and the request that uses it.
 pub(super) struct Idempotency {
-    pub(super) key: String,
+    key: String,
     digest: String,
 }
 
@@ -40,14 +38,15 @@ impl Idempotency {
         Ok(Some(Self { key: key.to_owned(), digest }))
     }
 
-    /// Sends messages whose unique keys come from this key, unless another request is using it.
+    /// Sends messages, unless the caller has used this key before.
     pub(super) async fn send(
         &self,
-        queue: &Queue,
+        target: &Target,
         messages: &[Outgoing],
         options: &SendOptions,
     ) -> Result<Vec<SendReport>, Problem> {
-        queue.send_once(messages, options, &self.digest).await?.ok_or_else(|| {
+        let key = (target.access.name(), self.key.as_str());
+        target.queue.send_idempotently(messages, options, key, &self.digest).await?.ok_or_else(|| {
             let detail = format!(
                 "nothing was sent: Idempotency-Key {:?} is in use for a request with another body; use a new key",
                 self.key

@@ -36,7 +36,7 @@ pub(super) struct SendOptions {
     unique_until: Option<UniqueUntil>,
     /// How long the unique key stays in use after the message succeeds.
     #[schema(minimum = 0)]
-    pub(super) unique_for_seconds: Option<f64>,
+    unique_for_seconds: Option<f64>,
     on_conflict: Option<OnConflict>,
     /// How long replacements can postpone a delayed message.
     #[schema(minimum = 0)]

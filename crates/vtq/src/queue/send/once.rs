@@ -11,13 +11,14 @@ use crate::sql::param::Params;
 use crate::sql::wire::Json;
 
 impl Queue {
-    /// Like [`send_batch_report`](Self::send_batch_report), for messages that all have unique keys. Returns `None` and
-    /// sends nothing if a request with another `digest` has those keys. For `vtq-web`.
+    /// Like [`send_batch_report`](Self::send_batch_report), unless `sender` has used `key` before. A repetition returns
+    /// the first IDs. Returns `None` and sends nothing if that request had another `digest`. For `vtq-web`.
     #[doc(hidden)]
-    pub async fn send_once(
+    pub async fn send_idempotently(
         &self,
         messages: &[Outgoing],
         options: &SendOptions,
+        (sender, key): (&str, &str),
         digest: &str,
     ) -> Result<Option<Vec<SendReport>>> {
         let what = &format!("send to queue `{}`", self.name);
@@ -25,13 +26,21 @@ impl Queue {
         let [part] = described.parts.as_slice() else {
             return Err(Error::invalid("the messages are too large for one idempotent send"));
         };
-        let params: Params<'_> = &[&Json(part.as_str()), &Json(described.defaults.as_str()), &digest];
+        let message_key = messages.iter().find_map(|message| spread::key_of(message, options));
+        let shard_key = message_key.unwrap_or(key);
+        let params: Params<'_> =
+            &[&Json(part.as_str()), &Json(described.defaults.as_str()), &sender, &key, &digest, &shard_key];
         let send = |shard: Vtq| async move {
             let client = shard.client().await?;
             let rows = client.bounded(what, call::rows(&*client, what, sql::ENQUEUE_ONCE, params)).await;
             rows.map_err(|error| with_index(messages, error))
         };
-        let rows = spread::to_one_shard(&self.vtq, messages, options, send).await?;
+        // A repetition must reach the shard of the first request.
+        let rows = if message_key.is_none() && options.batch_id.is_none() {
+            send(self.vtq.shard_for(Some(key)).await?).await?
+        } else {
+            spread::to_one_shard(&self.vtq, messages, options, send).await?
+        };
         (!rows.is_empty()).then(|| rows.iter().map(|row| report(row, what)).collect()).transpose()
     }
 }

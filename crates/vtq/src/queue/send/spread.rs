@@ -15,7 +15,7 @@ use crate::shards::key::tag;
 use crate::shards::reach::Search;
 
 /// Returns the key that selects a message's shard. The database rejects a message whose keys have different tags.
-fn key_of<'a>(message: &'a Outgoing, options: &'a SendOptions) -> Option<&'a str> {
+pub(super) fn key_of<'a>(message: &'a Outgoing, options: &'a SendOptions) -> Option<&'a str> {
     let (own, all) = (&message.keys, &options.keys);
     let keys = [&own.group, &all.group, &own.exclusive, &all.exclusive, &own.unique, &all.unique];
     keys.into_iter().find_map(Option::as_deref)
