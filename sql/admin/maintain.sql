@@ -243,9 +243,7 @@ BEGIN
         WHEN 'compaction' THEN
             RETURN jsonb_build_object('compaction', vtq._compact(queue));
         WHEN 'archive_retention' THEN
-            IF setting.auto_ddl THEN
-                RETURN jsonb_build_object('partitions_dropped', vtq._drop_archive(queue, setting.archive_retention));
-            END IF;
+            RETURN vtq._expire_archive(setting, is_delegated);
     END CASE;
     RETURN '{}';
 END;

@@ -17,9 +17,9 @@ DECLARE
     is_needed boolean;
 BEGIN
     is_needed := CASE
-        WHEN to_regclass(vtq._partition_name(queue, 'infinity')) IS NOT NULL
-            THEN setting.archive_until <= at OR NOT setting.auto_ddl AND isfinite(setting.archive_until)
-        WHEN NOT setting.auto_ddl THEN true
+        WHEN to_regclass(vtq._partition_name(queue, 'infinity')) IS NULL THEN true
+        WHEN NOT vtq._may_run_ddl(setting) THEN setting.archive_until <> 'infinity'
+        WHEN vtq._is_overflow_in_use(queue) THEN setting.archive_until <= at
         WHEN setting.on_ack = 'delete'
             THEN setting.archive_until > at AND vtq._partition_end(queue, at::date) IS NULL
         WHEN setting.archive_until < at::date + 2 OR NOT isfinite(setting.archive_until) THEN true
@@ -34,7 +34,7 @@ BEGIN
 END;
 $$;
 
--- vtq._prepare_suspension: creates the overflow partitions of queues whose automatic DDL has just been suspended.
+-- vtq._prepare_suspension: runs the last DDL for queues whose automatic DDL has just been suspended.
 --   queues   queue names; queues with auto_ddl = true are ignored
 --   writes   as vtq._archive_ahead
 -- Each new partition holds several locks until the transaction ends, and the server's lock table is limited. So
@@ -49,7 +49,7 @@ DECLARE
     unprepared text[] := ARRAY(
         SELECT q.queue
         FROM vtq._queue AS q
-        WHERE q.queue = ANY (queues) AND NOT q.auto_ddl AND q.archive_until <> 'infinity'
+        WHERE q.queue = ANY (queues) AND NOT q.auto_ddl AND vtq._needs_ddl(q.queue)
             AND to_regclass(format('vtq.%I', q.queue || '_archive')) IS NOT NULL
         ORDER BY q.queue
     );
@@ -59,6 +59,78 @@ BEGIN
         RAISE WARNING '% queues still need one CREATE TABLE statement each before their DDL stops', cardinality(unprepared) - max_queues
             USING HINT = 'Run "vtq maintain" once.';
     END IF;
+END;
+$$;
+
+-- vtq._needs_ddl: whether an archive cannot take the rows of all future days as it is.
+CREATE OR REPLACE FUNCTION vtq._needs_ddl(queue text)
+RETURNS boolean
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT to_regclass(vtq._partition_name($1, 'infinity')) IS NULL OR vtq._overflow_limit($1) IS NOT NULL
+$$;
+
+-- vtq._expire_archive: applies the archive's retention, by dropping partitions where that is possible.
+--   setting, is_delegated   as in vtq._trim_archive
+--   returns  the step's part of the result of vtq.maintain
+-- A subscriber that may run no DDL receives the publisher's deletions.
+CREATE OR REPLACE FUNCTION vtq._expire_archive(setting vtq._queue, is_delegated boolean)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    may_run_ddl CONSTANT boolean := vtq._may_run_ddl(setting);
+    report jsonb := '{}';
+BEGIN
+    IF NOT setting.auto_ddl OR NOT may_run_ddl AND vtq._is_subscriber(setting.queue) THEN
+        RETURN report;
+    END IF;
+    IF NOT may_run_ddl OR vtq._is_overflow_in_use(setting.queue) THEN
+        -- Messages do not end in the order of their IDs, so a batch is rarely expired in full.
+        IF vtq._delete_archived(setting, is_delegated) >= 1000 THEN
+            report := '{"has_more": true}';
+        END IF;
+    END IF;
+    IF may_run_ddl THEN
+        report := report || jsonb_build_object('partitions_dropped', vtq._drop_archive(setting.queue, setting.archive_retention));
+    END IF;
+    RETURN report;
+END;
+$$;
+
+-- vtq._delete_archived: deletes the expired messages among the 10000 lowest IDs of the archive.
+--   setting, is_delegated, writes, raises   as in vtq._trim_archive
+--   returns  how many were deleted
+--   index    the primary key: the oldest rows have nearly the lowest IDs
+CREATE OR REPLACE FUNCTION vtq._delete_archived(setting vtq._queue, is_delegated boolean)
+RETURNS bigint
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    archive CONSTANT regclass := format('vtq.%I', setting.queue || '_archive');
+    tables regclass[];
+    deleted_ct bigint;
+BEGIN
+    IF setting.archive_retention IS NULL THEN
+        RETURN 0;
+    END IF;
+    IF is_delegated THEN
+        EXECUTE format('LOCK TABLE %s IN ROW EXCLUSIVE MODE', archive);
+        tables := ARRAY(SELECT t.relid FROM pg_partition_tree(archive) AS t);
+        PERFORM vtq._check_no_foreign_code(setting.queue, tables, tables);
+    END IF;
+    EXECUTE format($sql$
+        DELETE FROM %1$s AS a
+        WHERE a.archived_at < $1 AND a.msg_id <= (SELECT max(o.msg_id) FROM (SELECT l.msg_id FROM %1$s AS l ORDER BY l.msg_id LIMIT 10000) AS o)
+    $sql$, archive) USING clock_timestamp() - setting.archive_retention;
+    GET DIAGNOSTICS deleted_ct = ROW_COUNT;
+    RETURN deleted_ct;
 END;
 $$;
 
@@ -81,7 +153,8 @@ DECLARE
         -- Retention counts from the end of a partition's day.
         SELECT p.partition::text FROM vtq._daily_partitions(queue) AS p WHERE p.day + 1 <= (clock_timestamp() - retention)::timestamp
     );
-    has_overflow boolean := to_regclass(vtq._partition_name(queue, 'infinity')) IS NOT NULL;
+    -- A subscriber has no acknowledgements that could remove the constraint of vtq._retire_overflow at midnight.
+    has_overflow boolean := vtq._is_overflow_in_use(queue) AND NOT vtq._is_subscriber(queue);
     previous record;
     is_overdue boolean;
 BEGIN
@@ -165,7 +238,7 @@ BEGIN
 END;
 $$;
 
--- vtq._retire_overflow: replaces the overflow partition with daily partitions, after automatic DDL has been resumed.
+-- vtq._retire_overflow: replaces an overflow partition that is in use with an empty one, and resumes the daily partitions.
 --   queue    queue name; the caller has locked its row in vtq._queue
 --   writes   vtq.<queue>_archive, vtq._queue.archive_until
 -- An overflow partition with rows becomes today's partition, with a range of several days. This takes two calls, so
@@ -181,24 +254,31 @@ AS $$
 DECLARE
     archive text := format('vtq.%I', queue || '_archive');
     overflow text := vtq._partition_name(queue, 'infinity');
-    starts_at timestamptz := vtq._partition_start(overflow::regclass);
-    ends_at timestamptz := (vtq._setting(queue)).archive_until;
+    day_limit CONSTANT text := pg_get_constraintdef(vtq._overflow_limit(queue));
+    starts_at timestamptz := coalesce(
+        vtq._partition_start(overflow::regclass), (SELECT max(p.day) + 1 FROM vtq._daily_partitions(queue) AS p), '-infinity'
+    );
+    ends_at timestamptz;
+    is_scattered boolean;
     last_day text;
 BEGIN
-    -- The size is used instead of a query, because a query sees only the rows of its snapshot.
     IF pg_relation_size(overflow) = 0 THEN
         EXECUTE format('LOCK TABLE ONLY %s, %s IN ACCESS EXCLUSIVE MODE', archive, overflow);
     END IF;
     IF pg_relation_size(overflow) = 0 THEN
         EXECUTE format('DROP TABLE %s', overflow);
         ends_at := starts_at;
-    ELSIF NOT isfinite(ends_at) THEN
-        ends_at := greatest(clock_timestamp(), starts_at)::date + 1;
-        EXECUTE format(
-            'ALTER TABLE %s DROP CONSTRAINT IF EXISTS day, ADD CONSTRAINT day CHECK (archived_at >= %L AND archived_at < %L) NOT VALID',
-            overflow, starts_at, ends_at
-        );
+    ELSIF day_limit IS NULL THEN
+        -- No range covers rows on both sides of a daily partition. They stay until they or that partition have expired.
+        EXECUTE format('SELECT EXISTS (SELECT FROM %s AS a WHERE a.archived_at < $1)', overflow) INTO is_scattered USING starts_at;
+        IF is_scattered OR starts_at > clock_timestamp() AND vtq._partition_end(queue, clock_timestamp()::date) IS NULL THEN
+            RETURN;
+        END IF;
+        EXECUTE format('SELECT greatest(max(a.archived_at), clock_timestamp(), $1)::date + 1 FROM %s AS a', overflow) INTO ends_at USING starts_at;
+        EXECUTE format('ALTER TABLE %s ADD CONSTRAINT day CHECK (archived_at >= %L AND archived_at < %L) NOT VALID', overflow, starts_at, ends_at);
     ELSE
+        starts_at := split_part(day_limit, chr(39), 2);
+        ends_at := split_part(day_limit, chr(39), 4);
         last_day := vtq._partition_name(queue, ends_at::date - 1);
         EXECUTE format(
             'ALTER TABLE %2$s VALIDATE CONSTRAINT day;'

@@ -201,6 +201,7 @@ BEGIN
     END IF;
     IF to_regclass(format('vtq.%I', queue || '_archive')) IS NULL THEN
         PERFORM vtq._create_archive(queue);
+        PERFORM vtq._create_overflow(queue);
         UPDATE vtq._queue AS q SET archive_until = '-infinity'
         WHERE q.queue = _create_missing.queue AND NOT vtq._is_subscriber(q.queue);
         PERFORM vtq._prepare_archive(queue);

@@ -30,8 +30,8 @@ $$;
 
 -- vtq._archive_ahead: makes sure that the archive has a partition for the current time.
 --   queue    queue name
---   writes   vtq._queue.archive_until; the partitions for today and, with on_ack = archive, for tomorrow. A new archive
---            gets only today's. With auto_ddl = false, a single overflow partition without an upper bound instead
+--   writes   vtq._queue.archive_until; the overflow partition if it is missing; as vtq._create_daily_partitions, unless
+--            DDL is not allowed, or the overflow partition is in use
 -- SECURITY DEFINER, because an ack may be the first to need today's partition, and the role that acks does not own the
 -- tables. The only input is the name of an existing queue. pg_temp is last in the path: otherwise the caller's
 -- temporary types would come first, and their checks would run as the owner
@@ -47,48 +47,64 @@ AS $$
 DECLARE
     overflow text := vtq._partition_name(queue, 'infinity');
     setting vtq._queue;
-    first_day date;
-    end_day date;
-    needed_day date;
-    last_day date;
+    may_run_ddl boolean;
+    end_day date := 'infinity';
 BEGIN
     -- The row lock admits one session at a time. The table lock makes the previous session's partitions visible.
     PERFORM FROM vtq._queue AS q WHERE q.queue = _archive_ahead.queue FOR NO KEY UPDATE;
     setting := vtq._setting(queue);
     EXECUTE format('LOCK TABLE ONLY vtq.%I IN SHARE UPDATE EXCLUSIVE MODE', queue || '_archive');
-    -- The caller may have read the clock just before midnight.
-    first_day := greatest(statement_timestamp(), clock_timestamp() - interval '1 min');
-    end_day := 'infinity';
-    IF to_regclass(overflow) IS NOT NULL THEN
-        -- vtq._retire_overflow may have limited the partition by a constraint.
-        IF setting.auto_ddl AND setting.archive_until > clock_timestamp() THEN
+    may_run_ddl := vtq._may_run_ddl(setting);
+    PERFORM vtq._create_overflow(queue);
+    IF vtq._overflow_limit(queue) IS NOT NULL THEN
+        IF may_run_ddl AND setting.archive_until > clock_timestamp() THEN
             RETURN;
-        ELSIF EXISTS (SELECT FROM pg_catalog.pg_constraint AS k WHERE k.conrelid = overflow::regclass AND k.conname = 'day') THEN
-            EXECUTE format('ALTER TABLE %s DROP CONSTRAINT day', overflow);
         END IF;
-    ELSIF NOT setting.auto_ddl THEN
-        PERFORM vtq._create_partition(queue, overflow, greatest(first_day, max(p.day) + 1), NULL) FROM vtq._daily_partitions(queue) AS p;
-    ELSE
-        needed_day := clock_timestamp()::date + (setting.on_ack = 'archive' AND setting.archive_until <> '-infinity')::integer;
-        end_day := first_day;
-        -- Partitions that already exist beyond the needed day count too.
-        LOOP
-            last_day := vtq._partition_end(queue, end_day);
-            IF last_day IS NULL THEN
-                EXIT WHEN end_day > needed_day;
-                -- A partition can span several days only if no later one exists.
-                SELECT CASE WHEN count(*) = 0 THEN end_day + vtq._partition_days(setting) - 1 ELSE end_day END INTO last_day
-                FROM vtq._daily_partitions(queue) AS p
-                WHERE p.day > end_day;
-                PERFORM vtq._create_partition(queue, vtq._partition_name(queue, last_day), end_day, last_day + 1);
-            END IF;
-            end_day := last_day + 1;
-        END LOOP;
+        EXECUTE format('ALTER TABLE %s DROP CONSTRAINT day', overflow);
+    ELSIF may_run_ddl AND NOT vtq._is_overflow_in_use(queue) THEN
+        end_day := vtq._create_daily_partitions(setting);
     END IF;
     -- A running subscriber receives the publisher's value.
     UPDATE vtq._queue AS q SET archive_until = end_day
     WHERE q.queue = _archive_ahead.queue AND q.archive_until <> end_day
         AND NOT EXISTS (SELECT FROM vtq._subscriptions(q.queue) AS s WHERE s.is_enabled);
+END;
+$$;
+
+-- vtq._create_daily_partitions: creates the partitions for today and, with on_ack = archive, for tomorrow.
+--   setting  the queue's catalog row, locked. A new archive gets only today's partition
+--   returns  the first day without a partition; infinity if the overflow partition has to take the rows for now
+-- ATTACH locks the overflow partition, so it waits for pg_dump, and the archive's readers wait behind it.
+CREATE OR REPLACE FUNCTION vtq._create_daily_partitions(setting vtq._queue)
+RETURNS date
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET lock_timeout = '100ms'
+SET timezone = 'GMT'
+AS $$
+DECLARE
+    needed_day CONSTANT date := clock_timestamp()::date + (setting.on_ack = 'archive' AND setting.archive_until <> '-infinity')::integer;
+    -- The caller may have read the clock just before midnight.
+    end_day date := greatest(statement_timestamp(), clock_timestamp() - interval '1 min');
+    last_day date;
+BEGIN
+    -- Partitions that already exist beyond the needed day count too.
+    LOOP
+        last_day := vtq._partition_end(setting.queue, end_day);
+        IF last_day IS NULL THEN
+            EXIT WHEN end_day > needed_day;
+            -- A partition can span several days only if no later one exists.
+            SELECT CASE WHEN count(*) = 0 THEN end_day + vtq._partition_days(setting) - 1 ELSE end_day END INTO last_day
+            FROM vtq._daily_partitions(setting.queue) AS p
+            WHERE p.day > end_day;
+            PERFORM vtq._create_partition(setting.queue, vtq._partition_name(setting.queue, last_day), end_day, last_day + 1);
+        END IF;
+        end_day := last_day + 1;
+    END LOOP;
+    RETURN end_day;
+-- The constraint fails if a concurrent transaction has put a row of that day into the overflow partition.
+EXCEPTION WHEN lock_not_available OR check_violation THEN
+    RETURN 'infinity';
 END;
 $$;
 
@@ -124,7 +140,7 @@ $$;
 
 -- vtq._create_partition: adds a partition to the archive.
 --   queue, name          queue name; the partition's qualified name
---   starts_at, ends_at   its range; ends_at null: no upper bound
+--   starts_at, ends_at   its range; both null for the default partition
 -- The partition is created as a separate table and then attached, which blocks neither readers nor writers of the
 -- archive; CREATE TABLE ... PARTITION OF would (https://www.postgresql.org/docs/current/sql-altertable.html).
 CREATE OR REPLACE FUNCTION vtq._create_partition(queue text, name text, starts_at timestamptz, ends_at timestamptz)
@@ -138,8 +154,8 @@ BEGIN
     PERFORM vtq._check_plain(archive);
     EXECUTE format(
         'CREATE TABLE %1$s (LIKE %2$s INCLUDING ALL) WITH (vacuum_truncate = false, toast.vacuum_truncate = false);'
-        'ALTER TABLE %2$s ATTACH PARTITION %1$s FOR VALUES FROM (%3$L) TO (%4$s)',
-        name, archive, starts_at, coalesce(quote_literal(ends_at), 'MAXVALUE')
+        'ALTER TABLE %2$s ATTACH PARTITION %1$s %3$s',
+        name, archive, CASE WHEN starts_at IS NULL THEN 'DEFAULT' ELSE format('FOR VALUES FROM (%L) TO (%L)', starts_at, ends_at) END
     );
 END;
 $$;
@@ -174,7 +190,7 @@ BEGIN
 END;
 $$;
 
--- vtq._partition_start: the first day (UTC) of a partition of an archive.
+-- vtq._partition_start: the first day (UTC) of a partition of an archive; null for the default partition.
 CREATE OR REPLACE FUNCTION vtq._partition_start(partition regclass)
 RETURNS date
 LANGUAGE plpgsql
@@ -186,7 +202,8 @@ AS $$
 BEGIN
     -- With the partition's OID as its second argument, pg_get_expr would wait for a lock on it.
     RETURN (
-        SELECT split_part(pg_get_expr(c.relpartbound, 0), chr(39), 2)::timestamptz::date FROM pg_catalog.pg_class AS c WHERE c.oid = partition
+        SELECT nullif(split_part(pg_get_expr(c.relpartbound, 0), chr(39), 2), '')::timestamptz::date
+        FROM pg_catalog.pg_class AS c WHERE c.oid = partition
     );
 END;
 $$;

@@ -174,7 +174,7 @@ BEGIN
             maintain
         ),
         (
-            NOT setting.auto_ddl AND setting.archive_until <> 'infinity', 'maintenance.ddl_pending', 'warning',
+            NOT setting.auto_ddl AND vtq._needs_ddl(queue), 'maintenance.ddl_pending', 'warning',
             'automatic DDL is suspended, but the archive has no overflow partition yet. The next maintenance runs DDL to create it',
             maintain
         ),

@@ -116,6 +116,25 @@ async fn migrating_a_subscriber_does_not_take_an_empty_table_for_a_loss() {
     assert_eq!(number(&pair.new, "SELECT succeeded FROM vtq.batch_status(1)").await, 1);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn subscription_survives_maintenance_on_both_sides_and_later_days() {
+    let pair = Pair::start().await;
+    pair.vtq("old").await.migrate().await.unwrap();
+    run(&pair.old, "SELECT vtq.create_queue('q')").await;
+    pair.shell(r#"pg_dump "$OLD_URL" | psql -Xq "$NEW_URL""#);
+    pair.subscribe().await;
+    let archive = "INSERT INTO vtq.q_archive (msg_id, archived_at, enqueued_at, read_ct, refunded_ct, priority, message)
+        SELECT n, now() + n * interval '1 day', now(), 1, 0, 0, '1' FROM unnest('{-400,0,1,30}'::integer[]) AS n";
+
+    for client in [&pair.new, &pair.old] {
+        run(client, "SELECT vtq.maintain('q')").await;
+    }
+    run(&pair.old, &format!("{archive}; SELECT vtq.maintain('q')")).await;
+
+    pair.catch_up().await;
+    assert_eq!(number(&pair.new, "SELECT count(*) FROM vtq.q_archive").await, 3);
+}
+
 /// The rows of all tables that a subscriber may not write.
 const REPLICATED_ROWS: &str = "
     SELECT string_agg(query_to_xml(format('SELECT xmin::text, t::text FROM %s AS t', c.oid::regclass), false, true, '')::text, '' ORDER BY c.relname)

@@ -185,7 +185,7 @@ pub(crate) struct OptionArgs {
     /// Truncate and refill a bloated queue table; a concurrent backup can miss its messages [default: false]
     #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true, help_heading = "Maintenance")]
     pub(crate) compaction: Option<bool>,
-    /// Let vtq create and drop archive partitions, and compact [default: true]
+    /// Let vtq create and drop archive partitions, and compact [default: true, but a published archive keeps its partitions]
     ///
     /// Set it to false while the database must not see DDL, for example during a blue/green deployment.
     #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true, help_heading = "Maintenance")]

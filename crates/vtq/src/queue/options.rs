@@ -208,7 +208,8 @@ impl QueueOptions {
         self.with("compaction", enabled)
     }
 
-    /// Allows or suspends automatic DDL: creating and dropping archive partitions, and compaction. Default: true.
+    /// Allows or suspends automatic DDL: creating and dropping archive partitions, and compaction. By default it is allowed,
+    /// but an archive in a logical publication keeps its partitions.
     pub fn auto_ddl(self, enabled: bool) -> Self {
         self.with("auto_ddl", enabled)
     }

@@ -25,14 +25,14 @@ async fn repair_creates_no_partitions_for_a_queue_without_an_archive() {
 
     assert_eq!(s.values::<String>("SELECT vtq._repair_queue('q', false)").await, Vec::<String>::new());
 
-    assert_eq!(s.count("pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass").await, 0);
+    assert_eq!(s.count("vtq._daily_partitions('q')").await, 0);
 }
 
 #[tokio::test]
 async fn doctor_reports_a_suspended_queue_that_still_needs_ddl() {
     let s = Session::with_queue("{}").await;
-    // `vtq.set_defaults` leaves a queue in this state if there are too many to prepare in one transaction.
-    s.run(r#"SELECT vtq._apply_options('q', '{"auto_ddl": false}')"#).await;
+    // `vtq.set_defaults` leaves a queue of 0.7.0 in this state if there are too many to prepare in one transaction.
+    s.run(r#"DROP TABLE vtq."_q.overflow"; SELECT vtq._apply_options('q', '{"auto_ddl": false}')"#).await;
 
     let findings = found(&s).await;
 

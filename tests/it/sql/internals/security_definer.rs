@@ -68,7 +68,7 @@ async fn worker_role_maintains_its_queue() {
     });
     assert_eq!(done, expected);
     assert_eq!(owner.values::<i64>("SELECT msg_id FROM vtq.q_attempts").await, [1], "9 days are within 10");
-    assert_eq!(owner.count("pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass").await, 2);
+    assert_eq!(owner.count("pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass").await, 3);
     assert_eq!(owner.values::<i64>("SELECT msg_id FROM vtq.q ORDER BY 1").await, [3, 4, 5]);
     role.drop(&owner).await;
 }
@@ -296,7 +296,7 @@ async fn owner_copies_no_code_of_other_roles_into_a_partition() {
     assert_eq!(s.values::<String>(&others).await, Vec::<String>::new());
     // Without the code it is a table like any other.
     s.run("DROP INDEX vtq.spy; SELECT vtq._archive_ahead('q')").await;
-    assert_eq!(s.count("pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass").await, 2);
+    assert_eq!(s.count("pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass").await, 3);
     mate.drop(&s).await;
 }
 

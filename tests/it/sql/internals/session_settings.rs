@@ -39,7 +39,7 @@ async fn remaining_rows(s: &Session) -> Value {
                 FROM vtq.q) AS live,
             (SELECT jsonb_agg(jsonb_build_array(msg_id, outcome) ORDER BY msg_id) FROM vtq.q_attempts) AS attempts,
             (SELECT jsonb_agg(msg_id) FROM vtq.q_archive) AS archived,
-            (SELECT count(*) FROM pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass) AS days",
+            (SELECT count(*) FROM pg_inherits WHERE inhparent = 'vtq.q_archive'::regclass) AS partitions",
     )
     .await
 }
@@ -50,7 +50,7 @@ fn expected_rows() -> Value {
             [7, 1, 1, true], [9, 1, 0, false], [10, 0, 0, true], [11, 0, 0, true]],
         "attempts": [[3, "failed"], [4, "deferred"], [5, "permanent"], [6, "permanent"], [7, "released"],
             [8, "cancelled"]],
-        "archived": [1], "days": 2,
+        "archived": [1], "partitions": 3,
     })
 }
 

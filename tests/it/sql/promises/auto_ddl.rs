@@ -102,10 +102,11 @@ async fn a_short_suspension_leaves_no_trace() {
 
 #[tokio::test]
 async fn the_overflow_partition_becomes_a_daily_one_after_a_long_suspension() {
-    let s = with_new_queue(r#"{"on_ack": "delete"}"#).await;
-    // The overflow partition of a suspension that began a month ago.
+    let s = with_new_queue(r#"{"on_ack": "delete", "archive_retention": "30 days"}"#).await;
+    // The overflow partition of a suspension that 0.7.0 began a month ago.
     s.run(
         r#"SET timezone = 'UTC';
+        DROP TABLE vtq."_q.overflow";
         CREATE TABLE vtq."_q.overflow" PARTITION OF vtq.q_archive FOR VALUES FROM (current_date - 30) TO (MAXVALUE);
         INSERT INTO vtq.q_archive (msg_id, archived_at, enqueued_at, read_ct, refunded_ct, priority, message)
         VALUES (0, current_date - 20, current_date - 20, 1, 0, 0, '1');
@@ -134,7 +135,7 @@ async fn the_overflow_partition_becomes_a_daily_one_after_a_long_suspension() {
     // A call that waits over 100 ms for a lock leaves its work to the next one.
     let is_retired = async || {
         maintain_without_errors(&s).await;
-        s.value(r#"SELECT to_regclass('vtq."_q.overflow"') IS NULL"#).await
+        s.value("SELECT NOT vtq._is_overflow_in_use('q')").await
     };
     vtq_tests::wait_until(std::time::Duration::from_secs(30), "the overflow partition to go", is_retired)
         .await;
@@ -161,4 +162,75 @@ async fn a_backup_postpones_dropping_partitions_for_a_day_at_most() {
         s.run("UPDATE vtq._queue SET drop_postponed_at = drop_postponed_at - interval '1 day'").await;
         assert_eq!(maintained(&s).await["partitions_dropped"], 1, "{start}");
     }
+}
+
+/// Archives `count` messages, this many days from now.
+async fn archive(s: &Session, count: i32, day: i32) {
+    s.run(&format!(
+        "INSERT INTO vtq.q_archive (msg_id, archived_at, enqueued_at, read_ct, refunded_ct, priority, message)
+        SELECT nextval('vtq._q_seq'), now() + '{day} days', now(), 1, 0, 0, '1' FROM generate_series(1, {count})"
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn published_archive_gets_no_ddl_and_its_expired_rows_are_deleted() {
+    let s = with_new_queue(r#"{"archive_retention": "7 days"}"#).await;
+    let role = Role::create(&s, "worker").await;
+    s.run(&format!("SELECT vtq.grant('q', '{}', 'work')", role.name())).await;
+    let worker = s.another().await;
+    worker.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
+    let mut publications = vec!["ALL TABLES", "TABLE vtq.q_archive"];
+    publications.extend((s.major().await >= 15).then_some("TABLES IN SCHEMA vtq"));
+
+    for tables in publications {
+        s.run(&format!("CREATE PUBLICATION p FOR {tables}; TRUNCATE vtq.q_archive; {FORBID_DDL}")).await;
+        archive(&s, 10_001, -8).await;
+        s.run(&format!("UPDATE vtq._queue SET archive_until = now(); {ACK}")).await;
+        archive(&s, 1, 30).await;
+
+        assert_eq!(maintained(&worker).await["has_more"], true, "{tables}");
+        maintain_without_errors(&worker).await;
+
+        assert_eq!(s.count("vtq.q_archive").await, 2, "{tables}");
+        s.run("DROP EVENT TRIGGER forbid; DROP FUNCTION forbid; DROP PUBLICATION p").await;
+    }
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn daily_partitions_resume_when_the_publication_ends_or_ddl_is_allowed_explicitly() {
+    for resume in [
+        "DROP PUBLICATION p",
+        r#"SELECT vtq.set_queue('q', '{"auto_ddl": true}')"#,
+        r#"SELECT vtq.set_defaults('{"auto_ddl": true}')"#,
+    ] {
+        let s = Session::new().await;
+        s.run("CREATE PUBLICATION p FOR ALL TABLES; SELECT vtq.create_queue('q')").await;
+        archive(&s, 1, -2).await;
+        s.run(ACK).await;
+        assert_eq!(days(&s).await, [0; 0]);
+
+        s.run(resume).await;
+
+        let has_resumed = async || {
+            maintain_without_errors(&s).await;
+            days(&s).await == [0, 1]
+        };
+        vtq_tests::wait_until(std::time::Duration::from_secs(30), resume, has_resumed).await;
+        s.run(ACK).await;
+        assert_eq!((s.count("vtq.q_archive").await, s.count(r#"vtq."_q.overflow""#).await), (3, 0));
+    }
+}
+
+#[tokio::test]
+async fn reader_of_the_archive_delays_a_new_partition_but_no_acknowledgement() {
+    let s = with_new_queue(r#"{"on_ack": "delete"}"#).await;
+    let reader = s.another().await;
+    reader.run("BEGIN; SELECT FROM vtq.q_archive").await;
+
+    s.run(&format!(r#"SELECT vtq.set_queue('q', '{{"on_ack": "archive"}}'); {ACK}"#)).await;
+    maintain_without_errors(&s).await;
+
+    assert_eq!((days(&s).await, s.count("vtq.q_archive").await), (vec![], 1));
 }

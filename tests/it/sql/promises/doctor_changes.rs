@@ -51,7 +51,7 @@ const DAMAGE: &[(&str, &str, &str)] = &[
     ),
     (
         "DO $$ BEGIN
-            EXECUTE format('DROP TABLE vtq.%I', '_q.' || to_char(now() AT TIME ZONE 'UTC', 'YYYYMMDD'));
+            EXECUTE format('DROP TABLE vtq.%I, vtq.%I', '_q.' || to_char(now() AT TIME ZONE 'UTC', 'YYYYMMDD'), '_q.overflow');
          END $$",
         "table.no_partition",
         "error table vtq.q_archive: it has no partition for today",

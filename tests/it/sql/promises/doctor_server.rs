@@ -282,12 +282,12 @@ async fn checks_that_a_role_cannot_run_are_reported() {
     s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
 
     let found_now = found(&s).await;
-    let notes = found_now
+    let skipped = found_now
         .iter()
-        .filter(|line| line.starts_with("note ") && line.contains(" could not be completed: "));
+        .filter(|line| line.starts_with("warning ") && line.contains(" could not be completed: "));
 
-    assert_eq!((notes.count(), found_now.len()), (4, 5), "{found_now:#?}");
-    assert!(found_now[0].starts_with("warning queue q: it is unreadable"), "{found_now:#?}");
+    assert_eq!((skipped.count(), found_now.len()), (4, 5), "{found_now:#?}");
+    assert!(found_now[4].starts_with("warning queue q: it is unreadable"), "{found_now:#?}");
     s.run("RESET SESSION AUTHORIZATION").await;
     s.run(remedy(found_now.last().unwrap())).await;
     s.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;

@@ -14,7 +14,7 @@ pub(in crate::sql) async fn maintained(s: &Session) -> Value {
 pub(in crate::sql) async fn days(s: &Session) -> Vec<i32> {
     s.values(
         "SELECT right(c.relname, 8)::date - (clock_timestamp() AT TIME ZONE 'UTC')::date FROM pg_inherits AS i
-        JOIN pg_class AS c ON c.oid = i.inhrelid WHERE i.inhparent = 'vtq.q_archive'::regclass ORDER BY 1",
+        JOIN pg_class AS c ON c.oid = i.inhrelid AND c.relname <> '_q.overflow' WHERE i.inhparent = 'vtq.q_archive'::regclass ORDER BY 1",
     )
     .await
 }
@@ -91,7 +91,7 @@ async fn archived_days_past_their_retention_are_dropped() {
     assert_eq!(report["partitions_dropped"], 2);
     // Of the seventh day back, the evening is not yet seven days old.
     assert_eq!(s.values::<i64>("SELECT msg_id FROM vtq.q_archive ORDER BY 1").await, [1, 7]);
-    assert_eq!(s.count("pg_class WHERE relkind = 'r' AND relname ~ '^_q\\.'").await, 4);
+    assert_eq!(s.count("pg_class WHERE relkind = 'r' AND relname ~ '^_q\\.[0-9]'").await, 4);
 }
 
 #[tokio::test]
