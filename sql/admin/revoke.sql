@@ -7,7 +7,7 @@
 --   returns  the statements, in execution order; none if the role has no grants on the queue
 --   raises   VT001, 22023; 42501 when the caller may not revoke it
 -- When a role loses its last queue, its privileges on the schema, the functions and the catalogue are revoked too, so that
--- it can be dropped. Its privileges on the queues for notices remain, and must be revoked separately.
+-- it can be dropped.
 CREATE OR REPLACE FUNCTION vtq.revoke(queue text, role text, dry_run boolean DEFAULT false)
 RETURNS SETOF text
 LANGUAGE plpgsql

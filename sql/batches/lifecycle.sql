@@ -128,6 +128,9 @@ BEGIN
     IF act = 0 THEN
         act := vtq._new_operation_id();
     END IF;
+    IF vtq._cancels_as_owner(batch_id) THEN
+        RETURN vtq._cancel_batch_as_owner(batch_id, qty, act);
+    END IF;
     cancelled := vtq._cancel_batch(batch_id, qty, act);
     PERFORM vtq._cancel_descendants(cancelled.child_batch_ids, act);
     RETURN cancelled.removed_ct;

@@ -8,7 +8,7 @@
 --   returns  the batches that have ended or succeeded in this call, in order
 --   writes   the tables of batches, and the queues of the follow-ups; vtq._step for child jobs
 --   index    _<queue>_members, _<queue>_dlq_members
--- It skips a batch that is locked, or whose queues the caller has no privileges on. A later sweep checks it again.
+-- It skips a batch that is locked, or in whose queues the caller does not work. A later sweep checks it again.
 CREATE OR REPLACE FUNCTION vtq.batch_finish(batch_ids bigint[] DEFAULT NULL)
 RETURNS SETOF bigint
 LANGUAGE plpgsql
@@ -17,6 +17,10 @@ AS $$
 DECLARE
     id bigint;
 BEGIN
+    -- What the owner cannot do for the caller, the caller may still do with its own privileges.
+    IF vtq._can_delegate() THEN
+        RETURN QUERY SELECT f.id FROM vtq._finish_as_owner(batch_ids, NULL) AS f (id);
+    END IF;
     IF NOT vtq._may_finish() THEN
         RETURN;
     ELSIF batch_ids IS NULL THEN
@@ -35,10 +39,25 @@ COMMENT ON FUNCTION vtq.batch_finish(bigint[])
 
 -- vtq._sweep_batches: calls the finisher for the batches that use a queue.
 --   queue    queue name
---   index    _batch_count_pending
--- Reads call it, so its cost is limited: it checks the 100 oldest batches, and 100 more from a random position.
 CREATE OR REPLACE FUNCTION vtq._sweep_batches(queue text)
 RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF has_table_privilege(to_regclass('vtq._batch_count'), 'DELETE') THEN
+        PERFORM vtq.batch_finish(s.ids) FROM vtq._batches_to_sweep(queue) AS s (ids) WHERE s.ids <> '{}';
+    ELSIF has_table_privilege(to_regclass('vtq._batch_count'), 'INSERT') AND vtq._can_delegate() THEN
+        PERFORM vtq._finish_as_owner(NULL, queue);
+    END IF;
+END;
+$$;
+
+-- vtq._batches_to_sweep: the batches that use a queue, and may have ended.
+--   index    _batch_count_pending
+-- Reads call it, so its cost is limited: it checks the 100 oldest batches, and 100 more from a random position.
+CREATE OR REPLACE FUNCTION vtq._batches_to_sweep(queue text)
+RETURNS bigint[]
 LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan
@@ -50,22 +69,20 @@ DECLARE
     ids bigint[];
     last_id bigint;
 BEGIN
-    IF has_table_privilege(to_regclass('vtq._batch_count'), 'DELETE') IS NOT TRUE THEN
-        RETURN;
-    ELSIF NOT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue IN (_sweep_batches.queue, '')) THEN
-        RETURN;
+    IF NOT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue IN (_batches_to_sweep.queue, '')) THEN
+        RETURN '{}';
     END IF;
     ids := vtq._pending_batches(queue, 0);
     IF cardinality(ids) = 100 THEN
-        SELECT max(c.batch_id) INTO last_id FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue = _sweep_batches.queue;
+        SELECT max(c.batch_id) INTO last_id FROM vtq._batch_count AS c WHERE c.is_pending AND c.queue = _batches_to_sweep.queue;
         ids := ids || vtq._pending_batches(queue, ids[100] + greatest(random() * (last_id - ids[100] + 100) - 100, 0)::bigint);
     END IF;
     -- Most of them still have members in this queue, which one statement detects.
     ids := ARRAY(SELECT unnest(ids) EXCEPT SELECT unnest(vtq._batches_with_members(queue, ids)));
     -- Every queue's reads check the batches without a queue, so those whose follow-up has failed are left to maintenance.
-    PERFORM vtq.batch_finish(ids || ARRAY(
+    RETURN ids || ARRAY(
         SELECT b.batch_id FROM vtq._batch AS b WHERE b.batch_id = ANY ((SELECT vtq._pending_batches('', 0))::bigint[]) AND b.error IS NULL
-    ));
+    );
 END;
 $$;
 

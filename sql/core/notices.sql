@@ -42,10 +42,15 @@ SET jit = off
 AS $$
 DECLARE
     to_queue text := vtq._lock_current_name(vtq._notice_queue(on_dead));
+    receiver CONSTANT regclass := to_regclass(format('vtq.%I', to_queue));
     every interval := vtq._seconds('every', on_dead -> 'every', '1 s', '365 days');
     notices jsonb[];
     notice jsonb;
 BEGIN
+    IF NOT (has_table_privilege(receiver, 'INSERT') AND has_table_privilege(receiver, 'UPDATE')) THEN
+        PERFORM vtq._notices_as_owner(queue, msg_ids, on_dead);
+        RETURN;
+    END IF;
     EXECUTE format($sql$
         SELECT array_agg(vtq._complete_notice($3, vtq._notice($2, d.msg_id, d.headers -> 'vtq_dead_letter')) ORDER BY d.msg_id)
         FROM vtq.%I AS d WHERE d.msg_id = ANY ($1)
@@ -63,6 +68,40 @@ BEGIN
             unique_for => every, on_conflict => 'skip'
         );
     END LOOP;
+END;
+$$;
+
+-- vtq._notices_as_owner: runs vtq._send_notices for a role that may write a queue's dead letters, but not its queue for notices.
+--   given    on_dead of vtq._send_notices. Only its description of a retry is used, so the caller cannot choose the receiver
+--   raises   42501 for any other role; as vtq._lock_as_owner
+CREATE OR REPLACE FUNCTION vtq._notices_as_owner(queue text, msg_ids bigint[], given jsonb)
+RETURNS void
+LANGUAGE plpgsql
+SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    caller CONSTANT name := vtq._caller();
+    is_retry CONSTANT boolean := given -> 'new_ids' IS NOT NULL;
+    option jsonb := nullif((vtq._setting(queue)).options -> CASE WHEN is_retry THEN 'on_redrive' ELSE 'on_dead' END, 'null');
+    dead CONSTANT regclass := to_regclass(format('vtq.%I', queue || '_dlq'));
+BEGIN
+    IF has_table_privilege(caller, dead, 'INSERT') IS NOT TRUE THEN
+        RAISE EXCEPTION 'role "%" may not send the notices of queue "%": it has neither the grant work nor operate', caller, queue
+            USING ERRCODE = '42501';
+    ELSIF option IS NULL THEN
+        RETURN;
+    ELSIF jsonb_typeof(option) = 'string' THEN
+        option := jsonb_build_object('queue', option);
+    END IF;
+    IF is_retry THEN
+        option := option || jsonb_build_object('to_queue', given -> 'to_queue', 'new_ids', given -> 'new_ids', 'details', (
+            SELECT coalesce(jsonb_object_agg(d.key, d.value), '{}') FROM jsonb_each(given -> 'details') AS d WHERE d.key IN ('retry', 'step', 'patched')
+        ));
+    END IF;
+    PERFORM vtq._lock_as_owner(vtq._lock_current_name(vtq._notice_queue(option)));
+    PERFORM vtq._check_no_foreign_code(queue, ARRAY[dead], '{}');
+    PERFORM vtq._send_notices(queue, msg_ids, option);
 END;
 $$;
 

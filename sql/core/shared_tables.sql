@@ -68,7 +68,7 @@ BEGIN
         {
             "name": "_queue", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
             "subscriber": "read", "owner_writes": "always",
-            "grants": [{"privileges": ["SELECT"]}, {"to": ["operate"], "privileges": ["UPDATE"]}],
+            "grants": [{"privileges": ["SELECT"]}],
             "lifetime": "One row per queue."
         },
         {
@@ -88,7 +88,7 @@ BEGIN
         },
         {
             "name": "_released_name", "flush": "delete", "subscriber": "read",
-            "grants": [{"to": ["send_unique", "work", "operate", "read", "signal"], "privileges": ["SELECT"]}],
+            "grants": [{"to": ["send_unique", "work", "operate", "read"], "privileges": ["SELECT"]}],
             "ids": [{"column": "last_id", "rows": "%s WHERE name = %L"}],
             "lifetime": "A later drop or rename deletes the rows that are older than 365 days."
         },
@@ -105,7 +105,7 @@ BEGIN
             "name": "_sleeper", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
             "subscriber": "write",
             "grants": [
-                {"to": ["send", "send_unique", "fire", "operate", "read", "batch", "signal"], "privileges": ["SELECT"]},
+                {"to": ["send", "send_unique", "fire", "operate", "read", "batch"], "privileges": ["SELECT"]},
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]}
             ],
             "lifetime": "Maintenance deletes a row an hour after its end, unless its worker has deleted it.",
@@ -125,7 +125,7 @@ BEGIN
             "name": "_rate", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
             "subscriber": "write", "owner_writes": "maintenance",
             "grants": [
-                {"to": ["work", "operate", "send_unique", "signal"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
+                {"to": ["work", "operate", "send_unique"], "privileges": ["SELECT", "INSERT", "UPDATE"]},
                 {"to": ["read"], "privileges": ["SELECT"]}
             ],
             "ids": [{"column": "leased_ids"}],
@@ -135,7 +135,7 @@ BEGIN
         {
             "name": "_durable_rate", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "delete",
             "subscriber": "read", "owner_writes": "maintenance",
-            "grants": [{"to": ["work", "operate", "send_unique", "signal"], "privileges": ["SELECT", "INSERT", "UPDATE"]}],
+            "grants": [{"to": ["work", "operate", "send_unique"], "privileges": ["SELECT", "INSERT", "UPDATE"]}],
             "lifetime": "Maintenance deletes the bucket of a key once it is full again."
         },
         {
@@ -144,8 +144,8 @@ BEGIN
             "grants": [
                 {"to": ["work"], "privileges": ["SELECT", "INSERT", "DELETE"]},
                 {"to": ["operate"], "privileges": ["SELECT", "INSERT"]},
-                {"to": ["send_unique", "signal", "read"], "privileges": ["SELECT"]},
-                {"to": ["send_unique", "signal"], "privileges": ["INSERT"], "columns": ["queue", "checked_at", "settled_at"]}
+                {"to": ["send_unique", "read"], "privileges": ["SELECT"]},
+                {"to": ["send_unique"], "privileges": ["INSERT"], "columns": ["queue", "checked_at", "settled_at"]}
             ],
             "ids": [{"column": "settled_id"}, {"column": "pending_id"}, {"column": "first_arrival_id"}],
             "lifetime": "Sweeps replace the rows of a queue.",
@@ -199,14 +199,14 @@ BEGIN
             "subscriber": "read", "subject": "steps", "view": "_writable_step", "owner_writes": "maintenance",
             "grants": [
                 {
-                    "to": ["send_unique", "work", "operate", "read", "batch", "signal"], "on": "_readable_step",
+                    "to": ["send_unique", "work", "operate", "read", "batch"], "on": "_readable_step",
                     "privileges": ["SELECT"]
                 },
                 {
-                    "to": ["send_unique", "work", "operate", "signal"], "on": "_writable_step",
+                    "to": ["send_unique", "work", "operate"], "on": "_writable_step",
                     "privileges": ["SELECT", "UPDATE", "DELETE"]
                 },
-                {"to": ["send_unique", "work", "operate", "signal"], "on": "_insertable_step", "privileges": ["INSERT"]}
+                {"to": ["send_unique", "work", "operate"], "on": "_insertable_step", "privileges": ["INSERT"]}
             ],
             "ids": [{"column": "msg_id"}, {"column": "batch_id", "sequence": "_batch_ids"}],
             "lifetime": "Maintenance deletes the steps of a job that has ended and cannot be restored."

@@ -23,6 +23,8 @@ BEGIN
     found_id := vtq._queued_with_key(queue, unique_key, kind);
     IF found_id IS NOT NULL THEN
         RETURN found_id;
+    ELSIF NOT vtq._may_select(current_user, vtq._ended_relations(queue)) THEN
+        RETURN vtq._lookup_as_owner(queue, unique_key, kind);
     END IF;
     EXECUTE format($sql$
         SELECT max(m.msg_id + 0), array_agg(DISTINCT m.unique_kind)

@@ -25,6 +25,8 @@ DECLARE
 BEGIN
     IF msg_id IS NULL THEN
         RAISE EXCEPTION 'msg_id is null, but must be the ID of a message' USING ERRCODE = '22023';
+    ELSIF vtq._signals_as_owner(current_name, msg_id) THEN
+        RETURN (vtq._signal_as_owner(NULL, queue, msg_id, NULL, name, value)).outcome;
     ELSIF current_name = queue AND has_table_privilege('vtq._released_name', 'SELECT') THEN
         PERFORM FROM vtq._released_name AS r WHERE r.name = current_name AND r.last_shared_id >= msg_id;
         IF FOUND THEN
@@ -69,8 +71,12 @@ DECLARE
     tried_id bigint;
 BEGIN
     queue := vtq._lock_current_name(queue);
-    PERFORM vtq._check_dlq(queue), vtq._check_step('', 0, 0, name, 'signal', 0);
     PERFORM vtq._check_sought_key(unique_key);
+    IF vtq._signals_as_owner(queue, NULL) THEN
+        SELECT s.outcome, s.found_id INTO outcome, msg_id FROM vtq._signal_as_owner(NULL, queue, NULL, unique_key, name, value) AS s;
+        RETURN;
+    END IF;
+    PERFORM vtq._check_dlq(queue), vtq._check_step('', 0, 0, name, 'signal', 0);
     outcome := 'unknown';
     -- A send can supersede the message before it is locked.
     WHILE outcome = 'unknown' LOOP

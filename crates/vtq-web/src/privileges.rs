@@ -29,7 +29,7 @@ pub(crate) enum Action {
 /// The privileges without which an action fails. `vtq.grant` gives more, but a role with
 /// hand-written grants should keep the buttons that work.
 const NEEDS: [(Action, &str, &str); 13] = [
-    (Action::Pause, "_queue", "UPDATE paused_until"),
+    (Action::Pause, "_%s_removed", "INSERT"),
     (Action::RunNow, "%s", "UPDATE vt"),
     (Action::Interrupt, "%s", "UPDATE vt"),
     (Action::Interrupt, "%s_attempts", "INSERT"),

@@ -232,8 +232,7 @@ END;
 $$;
 
 -- vtq._batch_obstacle: why the caller's vtq.batch_finish cannot end one of these batches, whatever its members do.
---   returns  at most one row. batch_id · error: a missing grant, or the error of a follow-up
---   index    primary key of vtq._batch
+--   returns  at most one row. batch_id · error: the error of a follow-up
 -- The finisher raises no error in these cases, because reads call it too. So a worker asks here, and logs the result.
 CREATE OR REPLACE FUNCTION vtq._batch_obstacle(batch_ids bigint[])
 RETURNS TABLE (batch_id bigint, error text)
@@ -244,25 +243,13 @@ SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
 SET jit = off
 AS $$
-DECLARE
-    lacks CONSTANT text := 'role "%1$s" lacks the purpose batch. Run: vtq grant %1$s --to batch --queue %2$s';
 BEGIN
-    IF NOT (
-        has_table_privilege('vtq._batch_count', 'DELETE') AND has_table_privilege('vtq._batch', 'UPDATE')
-        AND has_table_privilege('vtq._follow_up', 'UPDATE')
-    ) THEN
-        RETURN QUERY SELECT batch_ids[1], format(lacks, current_user, 'QUEUE');
+    IF NOT has_table_privilege('vtq._batch', 'SELECT') THEN
         RETURN;
     END IF;
     RETURN QUERY
-    SELECT b.batch_id, coalesce('its follow-up cannot be sent: ' || b.error, format(lacks, current_user, h.queue))
-    FROM vtq._batch AS b
-    LEFT JOIN LATERAL (
-        SELECT q.queue FROM unnest(vtq._batch_queues(b.batch_id)) AS q (queue)
-        WHERE NOT has_table_privilege(to_regclass(format('vtq.%I', q.queue)), 'SELECT')
-        LIMIT 1
-    ) AS h ON true
-    WHERE b.batch_id = ANY (batch_ids) AND (b.error IS NOT NULL OR h.queue IS NOT NULL)
+    SELECT b.batch_id, 'its follow-up cannot be sent: ' || b.error FROM vtq._batch AS b
+    WHERE b.batch_id = ANY (batch_ids) AND b.error IS NOT NULL
     LIMIT 1;
 END;
 $$;

@@ -361,11 +361,7 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     WITH part AS MATERIALIZED (
-        SELECT r.position, r.queue, r.role, may.sends, may.settles, has_table_privilege(r.role, r.live, 'UPDATE') AS updates,
-            has_table_privilege(r.role, to_regclass(format('vtq.%I', r.queue || '_dlq')), 'INSERT') AND EXISTS (
-                SELECT FROM vtq._queue AS q CROSS JOIN LATERAL vtq._notice_queues(q.options) AS n
-                WHERE q.queue = r.queue AND NOT has_table_privilege(r.role, to_regclass(format('vtq.%I', n.to_queue)), 'INSERT')
-            ) AS loses_notices
+        SELECT r.position, r.queue, r.role, may.sends, may.settles, has_table_privilege(r.role, r.live, 'UPDATE') AS updates
         FROM (
             SELECT DISTINCT n.position, n.queue, pg_get_userbyid(a.grantee) AS role, c.oid AS live
             FROM unnest($1) WITH ORDINALITY AS n (queue, position)
@@ -405,19 +401,16 @@ AS $$
             format('it may %s queue %s, but lacks related privileges, so some of its calls fail', CASE lacks.purpose
                 WHEN 'send' THEN 'send to' WHEN 'send_unique' THEN 'send to' WHEN 'read' THEN 'inspect'
                 WHEN 'fire' THEN 'send schedules to'
-                WHEN 'work' THEN 'process' WHEN 'signal' THEN 'signal the messages of' ELSE 'operate'
+                WHEN 'work' THEN 'process' ELSE 'operate'
             END, p.queue),
             lacks.remedy
         FROM part AS p
         CROSS JOIN LATERAL (
             SELECT u.purpose, string_agg(g.statement, ' ') FILTER (WHERE NOT g.is_there) AS remedy
             FROM unnest(CASE
-                -- The grant send_unique may be complete, but it has no privileges for notices.
-                WHEN p.sends AND p.settles AND p.loses_notices THEN '{work,operate}'::text[]
                 WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'
                 WHEN p.settles THEN '{work}'
                 WHEN p.sends THEN '{send,fire}'
-                WHEN p.updates THEN '{signal,read}'
                 ELSE '{read}'
             END) WITH ORDINALITY AS u (purpose, position)
             CROSS JOIN LATERAL vtq._grants(p.queue, p.role, u.purpose) AS g
@@ -425,8 +418,8 @@ AS $$
             ORDER BY count(*) FILTER (WHERE NOT g.is_there), u.position
             LIMIT 1
         ) AS lacks
-        -- The grants work and operate include only what sending notices to this queue needs.
-        WHERE lacks.remedy IS NOT NULL AND NOT (lacks.purpose = 'send_unique' AND EXISTS (
+        -- Up to 0.7.0, the grant signal could update the queue, and work and operate could send to their queues for notices.
+        WHERE lacks.remedy IS NOT NULL AND NOT (lacks.purpose = 'read' AND p.updates) AND NOT (lacks.purpose = 'send_unique' AND EXISTS (
             SELECT FROM vtq._queue AS q
             CROSS JOIN LATERAL vtq._notice_queues(q.options) AS n
             WHERE n.to_queue = p.queue AND has_table_privilege(p.role, to_regclass(format('vtq.%I', q.queue || '_dlq')), 'INSERT')

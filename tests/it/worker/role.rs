@@ -116,7 +116,7 @@ async fn a_worker_reports_a_failed_maintenance_step() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg(feature = "all-tests")]
-async fn worker_reports_each_missing_grant_that_keeps_it_from_finishing_batches() {
+async fn worker_finishes_batches_without_the_grant_batch_and_reports_a_failed_follow_up() {
     let (mut fixture, role) = fixture().await;
     fixture.client.batch_execute("DELETE FROM vtq._schedule").await.unwrap();
     fixture.vtq.queue("q").unwrap().grant(&role, Purpose::Work).await.unwrap();
@@ -129,23 +129,16 @@ async fn worker_reports_each_missing_grant_that_keeps_it_from_finishing_batches(
     };
     let with_follow_up =
         r#"SELECT vtq.fan_out('q', '{1}', on_success => '{"queue": "other", "message": 1}')"#;
-    let with_other_member = "DO $$ DECLARE id bigint := vtq.batch_create(); BEGIN
-        PERFORM vtq.send(queue, '1', jsonb_build_object('vtq_batch_id', id)) FROM unnest('{q,other}'::text[]) AS queue;
-        PERFORM vtq.batch_seal(id); END $$";
 
-    for (sql, error) in [
-        (format!("{with_follow_up}; {with_follow_up}"), format!("vtq grant {role} --to batch --queue QUEUE")),
-        (
-            format!("SELECT vtq.grant('q', '{role}', 'batch'); {with_follow_up}"),
-            "follow-up cannot be sent".into(),
-        ),
-        (with_other_member.into(), format!("vtq grant {role} --to batch --queue other")),
-    ] {
-        fixture.client.batch_execute(&sql).await.unwrap();
+    fixture.client.batch_execute(with_follow_up).await.unwrap();
+    until("the follow-up", async || fixture.number("SELECT count(*) FROM vtq.other").await == 1).await;
+    assert_eq!(reports(""), 0);
 
-        until(&error, async || reports(&error) > 0).await;
-    }
-    assert_eq!(reports(""), 3);
+    let broken = format!(
+        "SELECT vtq.grant('q', '{role}', 'batch'); ALTER TABLE vtq.other ADD CHECK (false) NOT VALID"
+    );
+    fixture.client.batch_execute(&format!("{broken}; {with_follow_up}")).await.unwrap();
+    until("the report", async || reports("follow-up cannot be sent") > 0).await;
     worker.stop().await;
     drop_role(&fixture, &role).await;
 }

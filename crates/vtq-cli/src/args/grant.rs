@@ -66,10 +66,10 @@ pub(crate) enum Purpose {
     Operate,
     /// Inspect queues and messages
     Read,
-    /// Use batches with these queues, as a sender or a worker, which lets the role read messages
+    /// Create and cancel batches in these queues, which lets the role read messages
     Batch,
     /// Verify named tokens and keep the audit log, as `vtq serve` does
     Serve,
-    /// Send signals to jobs, which lets the role read and change messages
+    /// Send signals to jobs, without access to their payloads
     Signal,
 }

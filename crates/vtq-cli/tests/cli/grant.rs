@@ -67,3 +67,22 @@ async fn grant_accepts_the_sql_spelling_of_a_purpose() {
     assert!(statements("send_unique").contains("GRANT"));
     assert_eq!(statements("send_unique"), statements("send-unique"));
 }
+
+#[tokio::test]
+async fn pausing_all_queues_means_those_of_the_operator() {
+    let cli = Cli::new().await;
+    let role = format!("{}_operator", cli.db.name());
+    cli.sql(&format!(
+        "CREATE ROLE {role}; SELECT vtq.create_queue('shop'), vtq.create_queue('billing'); SELECT vtq.grant('shop', '{role}', 'operate')"
+    ))
+    .await;
+    let url = format!("{}?options=-c%20role%3D{role}", cli.db.url());
+    let paused = "SELECT string_agg(queue, ' ') FROM vtq._queue WHERE paused_until IS NOT NULL";
+
+    cli.run(&["pause", "--all", "--database-url", &url]).done();
+    assert_eq!(cli.sql(paused).await, "shop");
+
+    cli.run(&["pause", "billing"]).done();
+    cli.run(&["resume", "--all", "--database-url", &url]).done();
+    assert_eq!(cli.sql(paused).await, "billing");
+}

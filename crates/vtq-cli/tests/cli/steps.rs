@@ -87,8 +87,6 @@ async fn role_that_only_signals_is_complete_and_can_be_revoked() {
         "stored"
     );
     assert_eq!(cli.sql(&findings).await, "");
-    cli.sql(&format!("REVOKE UPDATE ON vtq.orders_dlq FROM {role}")).await;
-    assert!(cli.sql(&findings).await.contains("may signal the messages of queue orders"));
     cli.run(&["revoke", &role, "--queue", "orders"]).done();
     // This fails while the role has any privilege.
     cli.sql(&format!("DROP ROLE {role}")).await;

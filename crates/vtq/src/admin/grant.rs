@@ -25,7 +25,7 @@ pub enum Purpose {
     Operate,
     /// Inspect the queue without changing it.
     Read,
-    /// Create batches, and send and count their members and follow-ups. Senders and workers both need it.
+    /// Create and cancel batches, and send their members and follow-ups. Workers do not need it.
     Batch,
     /// Verify named tokens and keep the audit log, as `vtq serve` does. It covers all queues, and no messages.
     Serve,

@@ -71,13 +71,17 @@ fn object(row: &Row, name: &str) -> Result<Map<String, Value>> {
     }
 }
 
-/// Returns every queue of one database, with its pause if it has one.
+/// Returns the queues of one database that `--all` means for this role, each with its pause if it has one.
 async fn pauses(shard: Vtq) -> Result<BTreeMap<String, Option<Pause>>> {
     let entry = |row: &Row| {
         let pause = Pause { until: column(row, "until", WHAT)?, reason: column(row, "reason", WHAT)? };
         Ok((column(row, "queue", WHAT)?, column::<bool>(row, "is_paused", WHAT)?.then_some(pause)))
     };
-    shard.rows(WHAT, sql::PAUSES, &[]).await?.iter().map(entry).collect()
+    let rows = shard.rows(WHAT, sql::PAUSES, &[]).await?;
+    let mut pauses: BTreeMap<String, _> = rows.iter().map(entry).collect::<Result<_>>()?;
+    let own = BTreeSet::from_iter(shard.values::<String>(WHAT, sql::OPERATED_QUEUES, &[]).await?);
+    pauses.retain(|queue, _| own.contains(queue));
+    Ok(pauses)
 }
 
 impl Vtq {

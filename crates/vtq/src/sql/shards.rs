@@ -24,6 +24,10 @@ pub(crate) const PAUSES: &str = "\
 SELECT q.queue, coalesce(q.paused_until > clock_timestamp(), false) AS is_paused, q.pause_reason AS reason,
     (to_jsonb(nullif(q.paused_until, 'infinity') AT TIME ZONE 'UTC') #>> '{}') || 'Z' AS until
 FROM vtq._queue AS q";
+/// Lists the queues that the role may pause. If there is none it lists all, so that pausing them reports the missing grant.
+pub(crate) const OPERATED_QUEUES: &str = "\
+WITH queue AS (SELECT q.queue, vtq._may_pause(q.queue, current_user) AS is_own FROM vtq._queue AS q)
+SELECT q.queue FROM queue AS q WHERE q.is_own OR NOT EXISTS (SELECT FROM queue AS o WHERE o.is_own)";
 /// Returns the options of each queue. The row without a queue has the defaults.
 pub(crate) const OPTIONS: &str = "\
 WITH defaults AS MATERIALIZED (SELECT vtq._defaults() AS options)

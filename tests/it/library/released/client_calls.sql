@@ -44,6 +44,7 @@ SELECT * FROM vtq._locked(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._lost_queues();
 SELECT * FROM vtq._mark_schedule(NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._max_unstarted(NULL::text);
+SELECT * FROM vtq._may_pause(NULL::text, NULL::name);
 SELECT * FROM vtq._new_operation_id();
 SELECT * FROM vtq._no_queue(NULL::text);
 SELECT * FROM vtq._older_workers(NULL::text);

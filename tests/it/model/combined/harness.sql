@@ -205,6 +205,15 @@ SELECT vtq.create_queue('follow_ups', '{"auto_ddl": false}');
 SELECT vtq.grant('follow_ups', 'batch', 'batch');
 GRANT USAGE ON SCHEMA pgmq TO operate;
 
+-- The model's triggers and isolation levels rule out the functions that run as the owner. So these roles also have the privileges
+-- that 0.7.0 granted them instead.
+GRANT UPDATE ON vtq._queue TO operate;
+GRANT SELECT ON vtq._released_name, vtq._sleeper, vtq._low_water, vtq._readable_step TO signal;
+GRANT SELECT, INSERT, UPDATE ON vtq._rate, vtq._durable_rate TO signal;
+GRANT INSERT (queue, checked_at, settled_at) ON vtq._low_water TO signal;
+GRANT SELECT, UPDATE, DELETE ON vtq._writable_step TO signal;
+GRANT INSERT ON vtq._insertable_step TO signal;
+
 -- model.create_queue: creates one of the two queues, with its subscriptions, grants and triggers.
 --   label    q or other: the name that the model knows it by, whatever its current name is
 CREATE FUNCTION model.create_queue(label text, queue text, options jsonb, has_pgmq boolean) RETURNS boolean LANGUAGE plpgsql
@@ -229,6 +238,7 @@ BEGIN
         queue, '{vtq_topic,vtq_resent_from}', label
     );
     PERFORM FROM unnest('{send_unique,work,operate,batch,signal}'::text[]) AS purpose, vtq.grant(queue, purpose, purpose);
+    EXECUTE format('GRANT SELECT, UPDATE ON vtq.%I, vtq.%I TO signal', queue, queue || '_dlq');
     FOR logged IN VALUES
         (queue, 'queued'), (queue || '_dlq', 'dead'), (queue || '_archive', 'archived'), ('_' || queue || '_removed', 'saved')
     LOOP

@@ -57,29 +57,6 @@ async fn missing_grants_of_a_worker_are_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn role_from_before_on_dead_gets_the_grants_for_notices() {
-    for purposes in ["{work}", "{operate}", "{work,send_unique}"] {
-        let site = Site::new("{}").await;
-        let (role, _) = site.role().await;
-        site.sql(&format!(
-            r#"SELECT vtq.grant('q', '{role}', p) FROM unnest('{purposes}'::text[]) AS p;
-            SELECT vtq.create_queue('alerts'); SELECT vtq.set_queue('q', '{{"on_dead": "alerts"}}')"#
-        ))
-        .await;
-
-        site.fix("role.missing_queue_grants").await;
-
-        site.sql(&format!(
-            "SELECT vtq.send('q', '1'); CREATE TEMPORARY TABLE lease AS SELECT msg_id, read_ct FROM vtq.read('q');
-            GRANT SELECT ON lease TO {role}; SET ROLE {role};
-            SELECT vtq.dead_letter('q', msg_id, read_ct) FROM lease; RESET ROLE"
-        ))
-        .await;
-        site.until("SELECT count(*) = 1 FROM vtq.alerts").await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn sender_with_privileges_on_all_tables_is_not_taken_for_a_worker() {
     let site = Site::new("{}").await;
     let (role, _) = site.role().await;
