@@ -216,7 +216,7 @@ BEGIN
             "subscriber": "read", "subject": "moved messages", "owner_writes": "maintenance",
             "grants": [
                 {"to": ["operate"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
-                {"to": ["send_unique", "work", "signal"], "privileges": ["SELECT"]}
+                {"to": ["send_unique", "work", "serve"], "privileges": ["SELECT"]}
             ],
             "ids": [{"column": "msg_id"}, {"column": "from_id", "rows": "%s WHERE from_queue = %L"}],
             "lifetime": "Maintenance deletes a row after its message has ended."

@@ -408,7 +408,7 @@ AS $$
         CROSS JOIN LATERAL (
             SELECT u.purpose, string_agg(g.statement, ' ') FILTER (WHERE NOT g.is_there) AS remedy
             FROM unnest(CASE
-                WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'
+                WHEN p.sends AND p.settles THEN '{work,operate,send_unique}'::text[]
                 WHEN p.settles THEN '{work}'
                 WHEN p.sends THEN '{send,fire}'
                 ELSE '{read}'

@@ -15,6 +15,7 @@ SELECT * FROM vtq._audit_complete(NULL::jsonb, NULL::jsonb);
 SELECT * FROM vtq._audit_purge();
 SELECT * FROM vtq._audit_reveal(NULL::text, NULL::bigint[], NULL::jsonb);
 SELECT * FROM vtq._audit_write(NULL::jsonb);
+SELECT * FROM vtq._batch_of(NULL::text, NULL::bigint);
 SELECT * FROM vtq._become_shard(NULL::integer);
 SELECT * FROM vtq._begin_isolation(NULL::text, NULL::interval);
 SELECT * FROM vtq._breaker_closed(NULL::text, NULL::text);
@@ -107,7 +108,9 @@ SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._
 SELECT name, queue FROM vtq._foreign_schedules(NULL::jsonb);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
 SELECT open_worker_ct, opened_at, last_error FROM vtq._open_breaker(NULL::text);
+SELECT outcome, found_id FROM vtq._signal_within(NULL::text[], NULL::text, NULL::bigint, NULL::text, NULL::text, NULL::jsonb);
 SELECT overdue_ct, after_ready_at FROM vtq._overdue_v2(NULL::text, NULL::interval, NULL::integer, NULL::text[], NULL::boolean);
+SELECT place, msg_id, outcome FROM vtq._enqueue_idempotently(NULL::jsonb, NULL::jsonb, NULL::text, NULL::text, NULL::text, NULL::text);
 SELECT place, msg_id, outcome FROM vtq._enqueue_once(NULL::jsonb, NULL::jsonb, NULL::text);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::text, NULL::jsonb, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_many(NULL::text, NULL::jsonb, NULL::boolean, NULL::integer);

@@ -91,6 +91,8 @@ mod subtransactions;
 #[cfg(feature = "all-tests")]
 mod suspects;
 #[cfg(feature = "all-tests")]
+mod teams;
+#[cfg(feature = "all-tests")]
 mod version;
 #[cfg(feature = "all-tests")]
 mod wait_reasons;

@@ -363,17 +363,23 @@ async fn security_definer_functions_search_pg_temp_last() {
 
     let names = [
         "_archive_ahead",
+        "_cancel_batch_as_owner",
         "_due_as_owner",
         "_failed_as_owner",
+        "_finish_as_owner",
         "_fire_as_owner",
         "_holds_as_owner",
         "_is_declared_as_owner",
+        "_lookup_as_owner",
         "_maintain_tables_as_owner",
         "_manual_run_as_owner",
+        "_notices_as_owner",
         "_outcomes_as_owner",
+        "_pause_as_owner",
         "_runs_as_owner",
         "_schedules_as_owner",
         "_sequences_as_owner",
+        "_signal_as_owner",
     ];
     assert_eq!(
         s.values::<String>(sql).await,

@@ -135,7 +135,7 @@ async fn the_overflow_partition_becomes_a_daily_one_after_a_long_suspension() {
     // A call that waits over 100 ms for a lock leaves its work to the next one.
     let is_retired = async || {
         maintain_without_errors(&s).await;
-        s.value("SELECT NOT vtq._is_overflow_in_use('q')").await
+        s.value(r#"SELECT NOT EXISTS (TABLE vtq."_q.overflow")"#).await
     };
     vtq_tests::wait_until(std::time::Duration::from_secs(30), "the overflow partition to go", is_retired)
         .await;

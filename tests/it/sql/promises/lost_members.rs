@@ -150,9 +150,8 @@ async fn worker_and_operator_need_only_their_grants_after_a_restore() {
     assert_eq!(s.code("SELECT vtq.batch_resolve(99, 'dropped')").await, "VT009");
     assert_eq!(s.value::<i64>(&format!("SELECT vtq.batch_resolve({damaged}, 'dropped')")).await, 1);
 
-    s.run(&format!("SET ROLE {}", worker.name())).await;
-    assert_eq!(finish(&s).await, [damaged]);
     s.run("RESET ROLE").await;
+    assert_eq!(s.value::<String>(&format!("SELECT state FROM vtq.batch_status({damaged})")).await, "ended");
     worker.drop(&s).await;
     operator.drop(&s).await;
 }

@@ -136,8 +136,6 @@ pub(super) mod steps;
 pub(super) mod steps_after_failure;
 mod sweep;
 #[cfg(feature = "all-tests")]
-mod teams;
-#[cfg(feature = "all-tests")]
 mod time;
 #[cfg(feature = "all-tests")]
 mod topics;
