@@ -268,7 +268,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._cancel(queue text, msg_ids bigint[], reason text DEFAULT 'cancelled')
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

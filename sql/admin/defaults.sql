@@ -99,7 +99,7 @@ CREATE OR REPLACE FUNCTION vtq._defaults()
 RETURNS jsonb
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     shared jsonb := coalesce((SELECT d.options FROM vtq._default AS d), '{}');

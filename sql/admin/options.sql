@@ -8,7 +8,7 @@ CREATE OR REPLACE FUNCTION vtq.queue_options(queue text)
 RETURNS jsonb
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     options jsonb := vtq._check_options((vtq._setting(queue)).options);
@@ -123,7 +123,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._apply_options(queue text, options jsonb)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_column
 DECLARE
@@ -211,7 +211,7 @@ CREATE OR REPLACE FUNCTION vtq._check_options(options jsonb)
 RETURNS jsonb
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     defaults jsonb := vtq._defaults();
@@ -282,7 +282,7 @@ CREATE OR REPLACE FUNCTION vtq._shown_options(options jsonb)
 RETURNS jsonb
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT CASE WHEN $1 ? 'priorities' THEN jsonb_set($1, '{priorities}', vtq._shown_priorities($1 -> 'priorities')) ELSE $1 END
 $$;
@@ -294,7 +294,7 @@ CREATE OR REPLACE FUNCTION vtq._is_rate(rate jsonb)
 RETURNS boolean
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF jsonb_typeof(rate) = 'null' THEN
@@ -345,7 +345,7 @@ CREATE OR REPLACE FUNCTION vtq._notice_sender(queue text)
 RETURNS text
 LANGUAGE sql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT q.queue FROM vtq._queue AS q
     WHERE q.options ?| vtq._notice_options() AND $1 IN (SELECT n.to_queue FROM vtq._notice_queues(q.options) AS n)
@@ -361,7 +361,7 @@ CREATE OR REPLACE FUNCTION vtq._check_notice_option(option text, value jsonb)
 RETURNS void
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF jsonb_typeof(value) IN ('null', 'string') THEN
@@ -384,7 +384,7 @@ CREATE OR REPLACE FUNCTION vtq._check_notice_queue(queue text, option text, to_q
 RETURNS void
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     receiver CONSTANT vtq._queue := vtq._setting(to_queue);

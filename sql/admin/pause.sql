@@ -14,7 +14,7 @@ CREATE OR REPLACE FUNCTION vtq.pause(
 )
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     started timestamptz := clock_timestamp();
@@ -57,7 +57,7 @@ COMMENT ON FUNCTION vtq.pause(text, text, timestamptz)
 CREATE OR REPLACE FUNCTION vtq.resume(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     was_paused boolean;

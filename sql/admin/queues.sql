@@ -11,7 +11,7 @@
 CREATE OR REPLACE FUNCTION vtq.create_queue(queue text, options jsonb DEFAULT '{}')
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -168,7 +168,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._create_missing(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     moved_table regclass;
@@ -229,7 +229,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._call_pgmq_hook(operation text, queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     -- The real PGMQ has no such function. Unlike to_regproc, this check needs no privilege on its schema.
@@ -247,7 +247,7 @@ CREATE OR REPLACE FUNCTION vtq._is_complete(queue text)
 RETURNS boolean
 LANGUAGE sql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT EXISTS (SELECT FROM vtq._queue AS q WHERE q.queue = $1)
         AND to_regclass(format('vtq.%I', $1)) IS NOT NULL
@@ -271,7 +271,7 @@ CREATE OR REPLACE FUNCTION vtq._moved(name text)
 RETURNS regclass
 LANGUAGE sql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT c.oid::regclass
     FROM pg_catalog.pg_class AS c

@@ -189,7 +189,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._take_name(name text, taker text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     renamed text := vtq._current_name(name);
@@ -255,7 +255,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._continue_ids(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     last_id bigint;
@@ -281,7 +281,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._last_issued_id(queue text)
 RETURNS bigint
 LANGUAGE sql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT CASE WHEN has_sequence_privilege(s.ids, 'SELECT') THEN pg_sequence_last_value(s.ids) END
     FROM to_regclass(format('vtq.%I', '_' || $1 || '_seq')) AS s (ids)

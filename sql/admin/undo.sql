@@ -346,7 +346,7 @@ CREATE OR REPLACE FUNCTION vtq._save_for_undo(
 )
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET intervalstyle = 'postgres'
 SET enable_seqscan = off
 SET enable_hashjoin = off
@@ -400,7 +400,7 @@ CREATE OR REPLACE FUNCTION vtq._saved_from(queue text, verb text)
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT CASE WHEN verb IN ('cancel', 'move') THEN queue ELSE queue || '_dlq' END
 $$;
@@ -410,7 +410,7 @@ CREATE OR REPLACE FUNCTION vtq._new_operation_id()
 RETURNS bigint
 LANGUAGE sql
 VOLATILE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint
 $$;
@@ -444,7 +444,7 @@ CREATE OR REPLACE FUNCTION vtq._check_undo_table(queue text)
 RETURNS void
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM vtq._setting(queue);
@@ -464,7 +464,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._create_undo_table(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     store CONSTANT text := format('vtq.%I', '_' || queue || '_removed');

@@ -85,7 +85,7 @@ COMMENT ON FUNCTION vtq.batch_create(text, jsonb, jsonb)
 CREATE OR REPLACE FUNCTION vtq.batch_seal(batch_id bigint)
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     UPDATE vtq._batch AS b SET state = 'sealed', sealed_at = clock_timestamp()
@@ -151,7 +151,7 @@ CREATE OR REPLACE FUNCTION vtq._cancel_batch(
 )
 RETURNS record
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     batch vtq._batch;
@@ -257,7 +257,7 @@ CREATE OR REPLACE FUNCTION vtq._remove_members(
 )
 RETURNS record
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET jit = off

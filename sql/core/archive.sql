@@ -16,7 +16,7 @@ CREATE OR REPLACE FUNCTION vtq._archive_insert_v2(
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT format($sql$INSERT INTO vtq.%1$I (
                             msg_id, archived_at, enqueued_at, last_read_at, read_ct, refunded_ct, priority, unique_key,

@@ -59,7 +59,7 @@ CREATE OR REPLACE FUNCTION vtq._record(
 )
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM vtq._record_attempts(
@@ -94,7 +94,7 @@ CREATE OR REPLACE FUNCTION vtq._record_attempts(
 )
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     written_ct bigint;
@@ -186,7 +186,7 @@ CREATE OR REPLACE FUNCTION vtq._clean_error(
 RETURNS record
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     error_object jsonb := CASE jsonb_typeof(error)

@@ -20,7 +20,7 @@ CREATE OR REPLACE FUNCTION vtq.backoff(
 RETURNS interval
 LANGUAGE plpgsql
 VOLATILE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     resolved jsonb := vtq._check_backoff(vtq._default_options() -> 'backoff', policy);
@@ -182,7 +182,7 @@ CREATE OR REPLACE FUNCTION vtq._backoff_delay(resolved jsonb, attempt integer, s
 RETURNS interval
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     kind text := resolved ->> 'kind';
@@ -224,7 +224,7 @@ CREATE OR REPLACE FUNCTION vtq._effective_backoff(below jsonb, policy jsonb)
 RETURNS jsonb
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF policy IS NULL OR jsonb_typeof(policy) <> 'object' THEN

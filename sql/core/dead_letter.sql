@@ -350,7 +350,7 @@ CREATE OR REPLACE FUNCTION vtq._check_dlq(queue text)
 RETURNS void
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM vtq._setting(queue);

@@ -20,7 +20,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._save_bucket(queue text, lane text, used_until timestamptz)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     INSERT INTO vtq._durable_rate (queue, lane, used_until) VALUES ($1, $2, $3)
@@ -35,7 +35,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._restore_bucket(queue text, lane text)
 RETURNS timestamptz
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

@@ -15,7 +15,7 @@ CREATE OR REPLACE FUNCTION vtq._paused_groups(queue text, lanes text[])
 RETURNS TABLE (lane text, msg_id bigint)
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET jit = off
@@ -43,7 +43,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._restart_lanes(queue text, lanes text[])
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 SET enable_bitmapscan = off
@@ -182,7 +182,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._trim_slots(queue text, lanes text[])
 RETURNS integer
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 SET enable_bitmapscan = off
@@ -229,7 +229,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._apply_lane_options(queue text, previous vtq._queue)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 SET enable_bitmapscan = off

@@ -202,7 +202,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._ack_dead_letter(queue text, msg_ids bigint[], read_cts integer[])
 RETURNS bigint[]
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET enable_hashjoin = off
 SET enable_mergejoin = off

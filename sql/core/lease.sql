@@ -7,7 +7,7 @@ CREATE OR REPLACE FUNCTION vtq._check_leases(msg_ids bigint[], read_cts integer[
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     -- A bare msg_id is not a lease: without the read_ct, a late worker could acknowledge another worker's message.

@@ -229,7 +229,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._key_slot(queue text, lane text, at timestamptz)
 RETURNS timestamptz
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_column
 DECLARE

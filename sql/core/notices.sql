@@ -36,7 +36,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._send_notices(queue text, msg_ids bigint[], on_dead jsonb)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -112,7 +112,7 @@ CREATE OR REPLACE FUNCTION vtq._notice(queue text, msg_id bigint, block jsonb)
 RETURNS jsonb
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT jsonb_strip_nulls(jsonb_build_object(
         'queue', $1, 'msg_id', $2, 'reason', $3 ->> 'reason', 'cause', $3 ->> 'cause', 'attempts', $3 -> 'attempts',
@@ -181,7 +181,7 @@ CREATE OR REPLACE FUNCTION vtq._complete_notice(option jsonb, notice jsonb)
 RETURNS jsonb
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     new_id CONSTANT jsonb := option -> 'new_ids' -> (notice ->> 'msg_id');

@@ -18,7 +18,7 @@
 CREATE OR REPLACE FUNCTION vtq._create_functions(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     owner_name name := (
@@ -84,7 +84,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._create_function(name text, statement text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     EXECUTE statement;
@@ -101,7 +101,7 @@ CREATE OR REPLACE FUNCTION vtq._functions_comment(queue text)
 RETURNS text
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RETURN (
@@ -122,7 +122,7 @@ CREATE OR REPLACE FUNCTION vtq._has_current_functions(queue text)
 RETURNS boolean
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     comment text;
@@ -161,7 +161,7 @@ CREATE OR REPLACE FUNCTION vtq._for_queue(file text, queue text)
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT replace(replace(file, 'CREATE FUNCTION', 'CREATE OR REPLACE FUNCTION'), 'QUEUE', vtq._check_queue(queue))
 $$;
@@ -173,7 +173,7 @@ CREATE OR REPLACE FUNCTION vtq._installed_functions(queue text)
 RETURNS TABLE (function regprocedure, operation text, body text, is_owned boolean)
 LANGUAGE sql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT p.oid::regprocedure, substr(p.proname, length($1) + 3), p.prosrc, pg_has_role(p.proowner, 'USAGE')
     FROM pg_catalog.pg_proc AS p
@@ -199,7 +199,7 @@ CREATE OR REPLACE FUNCTION vtq._missing_operations(queue text)
 RETURNS SETOF text
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     installed text[] := '{}';

@@ -10,7 +10,7 @@
 CREATE OR REPLACE FUNCTION vtq._after_removal(queue text, removed vtq._removal[], reason text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM vtq._slot_freed(queue);

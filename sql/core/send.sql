@@ -52,7 +52,7 @@ CREATE OR REPLACE FUNCTION vtq.send(
 )
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     per_queue_function text := vtq._per_queue_function(queue, 'send');
@@ -124,7 +124,7 @@ CREATE OR REPLACE FUNCTION vtq.send_batch(
 )
 RETURNS SETOF bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     per_queue_function text := vtq._per_queue_function(queue, 'send_batch');
@@ -318,7 +318,7 @@ CREATE OR REPLACE FUNCTION vtq._check_batch(messages jsonb[], headers jsonb[])
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     missing bigint;

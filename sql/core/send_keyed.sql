@@ -32,7 +32,7 @@ CREATE OR REPLACE FUNCTION vtq.send_batch_report(
 )
 RETURNS TABLE (place bigint, msg_id bigint, outcome text)
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -229,7 +229,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._key_taken(queue text, unique_key text, holder_id bigint, place bigint, is_bulk boolean)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RAISE EXCEPTION '%unique_key "%" of queue "%" is taken by message %',
@@ -255,7 +255,7 @@ CREATE OR REPLACE FUNCTION vtq._free_keys_v2(
 )
 RETURNS jsonb
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -301,7 +301,7 @@ CREATE OR REPLACE FUNCTION vtq._check_keys(
 RETURNS void
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     argument record;
@@ -357,7 +357,7 @@ CREATE OR REPLACE FUNCTION vtq._check_unique_options(
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF num_nonnulls(unique_until, unique_for, on_conflict, max_wait) > 0 AND NOT has_key THEN
@@ -430,7 +430,7 @@ CREATE OR REPLACE FUNCTION vtq._check_deadlines(
 RETURNS void
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     backoff jsonb := vtq._effective_backoff((SELECT q.backoff FROM vtq._queue AS q WHERE q.queue = _check_deadlines.queue), policy);

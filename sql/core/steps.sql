@@ -56,7 +56,7 @@ CREATE OR REPLACE FUNCTION vtq._has_gone_on(queue text, msg_id bigint, run bigin
 RETURNS boolean
 LANGUAGE sql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -108,7 +108,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._lock_step_owner(queue text, msg_id bigint)
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -148,7 +148,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._resume(queue text, msg_id bigint, parked_ct integer)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -298,7 +298,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._end_child_rows(queue text, msg_ids bigint[], state text, error text, causes jsonb)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

@@ -17,7 +17,7 @@
 CREATE OR REPLACE FUNCTION vtq._create_live(queue text, is_unlogged boolean)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     EXECUTE format($sql$
@@ -163,7 +163,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._create_dlq(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     EXECUTE format($sql$
@@ -215,7 +215,7 @@ CREATE OR REPLACE FUNCTION vtq._indexes(queue text)
 RETURNS TABLE (relation text, index text, statement text)
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT r.relation, i.index, format('CREATE %s %I ON vtq.%I %s;', d.kind, i.index, r.relation, d.definition)
     FROM (VALUES
@@ -319,7 +319,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._create_attempts(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     EXECUTE format($sql$
@@ -368,7 +368,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._create_archive(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     EXECUTE format($sql$
@@ -410,7 +410,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._create_front(queue text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     live regclass := to_regclass(format('vtq.%I', queue));

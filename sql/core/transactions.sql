@@ -82,7 +82,7 @@ CREATE OR REPLACE FUNCTION vtq._reserve_subtransactions(quantity integer DEFAULT
 RETURNS boolean
 LANGUAGE sql
 VOLATILE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT set_config(
         'vtq.subtransactions',

@@ -263,7 +263,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._supersede(queue text, msg_id bigint, newer bigint)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

@@ -262,7 +262,7 @@ CREATE OR REPLACE FUNCTION vtq._check_headers(headers jsonb, which bigint DEFAUL
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     -- For a JSON null this is the text 'null', so it is rejected below.
@@ -336,7 +336,7 @@ CREATE OR REPLACE FUNCTION vtq._span(length interval)
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT CASE
         WHEN s.seconds < 0 THEN '-' || vtq._span(-$1)
@@ -369,7 +369,7 @@ CREATE OR REPLACE FUNCTION vtq._number(ct bigint, noun text)
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT format('%s %s%s', $1, $2, CASE WHEN $1 = 1 THEN '' ELSE 's' END)
 $$;

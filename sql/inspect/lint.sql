@@ -58,7 +58,7 @@ CREATE OR REPLACE FUNCTION vtq._lint_options(options jsonb)
 RETURNS TABLE (severity text, setting text, says text)
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     resolved jsonb := vtq._check_options(options);

@@ -12,7 +12,7 @@ CREATE OR REPLACE FUNCTION vtq.lookup_by_key(queue text, unique_key text, kind t
 RETURNS bigint
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET jit = off
 AS $$
 DECLARE
@@ -47,7 +47,7 @@ COMMENT ON FUNCTION vtq.lookup_by_key(text, text, text)
 CREATE OR REPLACE FUNCTION vtq._check_sought_key(unique_key text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF unique_key IS NULL THEN
@@ -67,7 +67,7 @@ CREATE OR REPLACE FUNCTION vtq._queued_with_key(queue text, unique_key text, kin
 RETURNS bigint
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

@@ -5,7 +5,7 @@
 CREATE FUNCTION vtq."_QUEUE.ack"(msg_ids bigint[], read_cts integer[], holder integer)
 RETURNS SETOF bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
 SET enable_bitmapscan = off

@@ -11,7 +11,7 @@
 CREATE FUNCTION vtq."_QUEUE.advance"(lanes text[], positions bigint[], msg_ids bigint[], slot_cts integer[])
 RETURNS integer
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $body$
 DECLARE
     at timestamptz := clock_timestamp();

@@ -5,7 +5,7 @@
 CREATE FUNCTION vtq."_QUEUE.after_removal"(removed vtq._removal[], reason text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
 SET enable_bitmapscan = off

@@ -10,7 +10,7 @@
 CREATE FUNCTION vtq."_QUEUE.free"(qty integer)
 RETURNS integer
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
 SET enable_bitmapscan = off

@@ -7,7 +7,7 @@
 CREATE FUNCTION vtq."_QUEUE.lane_starts"(lanes text[], OUT series uuid, OUT after_places bigint[], OUT after_ids bigint[])
 RETURNS record
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $body$
 DECLARE
     mark vtq._low_water;

@@ -4,7 +4,7 @@
 CREATE FUNCTION vtq."_QUEUE.postpone"(msg_ids bigint[])
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
 SET enable_bitmapscan = off

@@ -14,7 +14,7 @@ CREATE FUNCTION vtq."_QUEUE.sent_earlier"(
 )
 RETURNS record
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan
 AS $body$
 #variable_conflict use_variable

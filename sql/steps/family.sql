@@ -11,7 +11,7 @@
 CREATE OR REPLACE FUNCTION vtq._unfinished_batches(queue text, msg_ids bigint[])
 RETURNS bigint[]
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -34,7 +34,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._batches_of_cancelled(queue text, msg_ids bigint[])
 RETURNS bigint[]
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     steps CONSTANT text := format('vtq._readable_step WHERE queue = %L AND msg_id = ANY ($1)', queue);
@@ -85,7 +85,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._cancel_descendants(batch_ids bigint[], act bigint)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -122,7 +122,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._mark_orphans(batch_ids bigint[], act bigint)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

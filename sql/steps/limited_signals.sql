@@ -20,7 +20,7 @@ CREATE OR REPLACE FUNCTION vtq._signal_within(
 )
 RETURNS record
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF vtq._signals_as_owner(vtq._current_name(queue), msg_id) THEN

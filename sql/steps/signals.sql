@@ -18,7 +18,7 @@
 CREATE OR REPLACE FUNCTION vtq.signal(queue text, msg_id bigint, name text, value jsonb DEFAULT NULL)
 RETURNS text
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     current_name CONSTANT text := vtq._lock_current_name(queue);
@@ -64,7 +64,7 @@ CREATE OR REPLACE FUNCTION vtq.signal_by_key(
 )
 RETURNS record
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET jit = off
 AS $$
 DECLARE
@@ -126,7 +126,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._signal(queue text, msg_id bigint, name text, value jsonb)
 RETURNS text
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
@@ -177,7 +177,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._current_address(INOUT queue text, INOUT msg_id bigint)
 RETURNS record
 LANGUAGE sql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$

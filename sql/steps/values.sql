@@ -264,7 +264,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._check_step(queue text, msg_id bigint, run bigint, name text, kind text, bytes bigint)
 RETURNS text
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET plan_cache_mode = force_generic_plan
 SET enable_seqscan = off
 SET jit = off

@@ -36,7 +36,7 @@ CREATE OR REPLACE FUNCTION vtq._doctor_changes(queues text[])
 RETURNS TABLE (code text, severity text, object text, says text, remedy text)
 LANGUAGE sql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET enable_nestloop = off
 SET jit = off
 AS $$
