@@ -70,12 +70,9 @@ async fn grant_accepts_the_sql_spelling_of_a_purpose() {
 
 #[tokio::test]
 async fn pausing_all_queues_means_those_of_the_operator() {
-    let cli = Cli::new().await;
+    let cli = Cli::with_queues(&["shop", "billing"]).await;
     let role = format!("{}_operator", cli.db.name());
-    cli.sql(&format!(
-        "CREATE ROLE {role}; SELECT vtq.create_queue('shop'), vtq.create_queue('billing'); SELECT vtq.grant('shop', '{role}', 'operate')"
-    ))
-    .await;
+    cli.sql(&format!("CREATE ROLE {role}; SELECT vtq.grant('shop', '{role}', 'operate')")).await;
     let url = format!("{}?options=-c%20role%3D{role}", cli.db.url());
     let paused = "SELECT string_agg(queue, ' ') FROM vtq._queue WHERE paused_until IS NOT NULL";
 
