@@ -43,7 +43,7 @@ BEGIN
 END;
 $$;
 
--- vtq._has_one_owner: whether the current role owns those of these tables that exist, so that reading them runs only its code.
+-- vtq._has_one_owner: whether the current role owns each of these tables that exists, so that reading them runs only its code.
 CREATE OR REPLACE FUNCTION vtq._has_one_owner(names text[])
 RETURNS boolean
 LANGUAGE plpgsql

@@ -2,7 +2,7 @@
 //!
 //! This is no access control: `access.rs` checks the visitor, and PostgreSQL checks the role.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use vtq::Vtq;
 
@@ -44,6 +44,9 @@ const NEEDS: [(Action, &str, &str); 13] = [
     (Action::Plan, "_schedule", "UPDATE paused_until"),
 ];
 
+/// The privilege of the grant `signal`, which replaces the others that a signal needs.
+const SIGNAL_GRANT: (&str, &str) = ("_%s_seq", "USAGE");
+
 /// What the role may do in each queue. An action counts as permitted unless it is known to fail.
 #[derive(Debug, Default)]
 pub(crate) struct Privileges {
@@ -52,10 +55,20 @@ pub(crate) struct Privileges {
 
 impl Privileges {
     pub(crate) async fn fetch(vtq: Vtq) -> vtq::Result<Self> {
-        let needs = NEEDS.map(|(_, table, privilege)| (table, privilege));
+        let mut needs = NEEDS.map(|(_, table, privilege)| (table, privilege)).to_vec();
+        needs.push(SIGNAL_GRANT);
+        let (missing, ungranted): (Vec<_>, Vec<_>) = vtq
+            .missing_privileges(&needs)
+            .await?
+            .into_iter()
+            .partition(|(_, position)| *position < NEEDS.len());
+        let without_signal_grant: HashSet<_> = ungranted.into_iter().map(|(queue, _)| queue).collect();
         let mut denied = HashMap::<_, Vec<_>>::new();
-        for (queue, position) in vtq.missing_privileges(&needs).await? {
-            denied.entry(queue).or_default().push(NEEDS[position].0);
+        for (queue, position) in missing {
+            let action = NEEDS[position].0;
+            if action != Action::Signal || without_signal_grant.contains(&queue) {
+                denied.entry(queue).or_default().push(action);
+            }
         }
         Ok(Self { denied })
     }

@@ -1,6 +1,6 @@
 //! Searches a text in which characters may be escaped for a URL, for HTML or for JSON.
 //!
-//! The decoders of those formats do not tell where each character came from, which a redaction needs.
+//! Ordinary decoders do not tell where each character came from, which a redaction needs.
 
 use std::ops::Range;
 
