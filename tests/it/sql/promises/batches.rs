@@ -353,21 +353,25 @@ async fn invalid_batches_and_members_are_rejected() {
 }
 
 #[tokio::test]
-async fn only_a_worker_with_the_grant_batch_on_all_queues_sends_the_follow_ups() {
+async fn worker_needs_only_work_and_a_sender_needs_batch_on_all_queues() {
     let s = session("{}").await;
     let role = Role::create(&s, "worker").await;
     let batch = fan_out(&s, 1).await;
     let worker = s.another().await;
     worker.run(&format!("SET ROLE {}", role.name())).await;
 
-    for (queue, purpose, state) in
-        [("q", "work", "sealed"), ("q", "batch", "sealed"), ("next", "batch", "succeeded")]
-    {
+    let grant = async |queue: &str, purpose: &str| {
         s.run(&format!("SELECT vtq.grant('{queue}', '{}', '{purpose}')", role.name())).await;
-        work(&worker, "q").await;
-        assert_eq!(status(&s, batch).await, format!("{state} 0 1 0 0"), "{purpose} on {queue}");
-    }
+    };
 
+    grant("q", "work").await;
+    work(&worker, "q").await;
+    assert_eq!(status(&s, batch).await, "succeeded 0 1 0 0");
+
+    grant("q", "batch").await;
+    let with_follow_up = r#"SELECT vtq.fan_out('q', '{1}', on_end => '{"queue": "next", "payload": 1}')"#;
+    assert_eq!(worker.code(with_follow_up).await, "42501");
+    grant("next", "batch").await;
     let batch = fan_out(&worker, 1).await;
     assert_eq!(status(&worker, batch).await, "sealed 1 0 0 0");
     role.drop(&s).await;
