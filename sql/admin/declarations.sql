@@ -15,7 +15,7 @@ AS $$
 BEGIN
     IF has_any_column_privilege(relation, 'INSERT') THEN
         RETURN false;
-    ELSIF vtq._missing_grants(queue, current_user, 'work_without_notices') IS NOT NULL THEN
+    ELSIF vtq._missing_grants(queue, current_user, 'work') IS NOT NULL THEN
         RETURN false;
     END IF;
     RETURN vtq._is_declared_as_owner(queue, columns);

@@ -128,9 +128,6 @@ AS $$
 DECLARE
     owner_name name := (SELECT pg_get_userbyid(s.nspowner) FROM pg_catalog.pg_namespace AS s WHERE s.nspname = 'vtq');
 BEGIN
-    IF purpose = 'work_without_notices' THEN
-        purpose := 'work';
-    END IF;
     IF queue IS NULL THEN
         RETURN QUERY
         SELECT format('GRANT USAGE ON SCHEMA vtq TO %I;', role), has_schema_privilege(role, 'vtq', 'USAGE'), false;
@@ -222,7 +219,7 @@ DECLARE
     missing text;
 BEGIN
     PERFORM vtq._setting(queue);
-    missing := vtq._missing_grants(queue, role, 'work_without_notices'::text);
+    missing := vtq._missing_grants(queue, role, 'work'::text);
     IF missing IS NOT NULL THEN
         RAISE EXCEPTION 'role "%" lacks worker privileges on queue "%": %', role, queue, missing
             USING ERRCODE = '42501', HINT = format('Grant them: SELECT vtq.grant(%L, %L, ''work'');', queue, role);

@@ -64,7 +64,7 @@ DECLARE
 BEGIN
     PERFORM vtq._check_no_foreign_code(queues[1], '{vtq._declaration,vtq._worker}'::regclass[], '{}'::regclass[]);
     FOR queue IN SELECT q FROM vtq._queues_with_declarations(queues) AS q LOOP
-        CONTINUE WHEN vtq._missing_grants(queue, caller, 'work_without_notices'::text) IS NOT NULL;
+        CONTINUE WHEN vtq._missing_grants(queue, caller, 'work'::text) IS NOT NULL;
         PERFORM vtq._lock_tables_as_owner(queue, '{_schedule,_subscription,_audit}'::text[]);
         PERFORM vtq._apply_holds(queue, starting);
     END LOOP;

@@ -45,6 +45,8 @@ DECLARE
     earlier text;
     sent record;
 BEGIN
+    -- The key identifies a request, whatever kinds it sends.
+    defaults := defaults || '{"unique_scope": "queue"}';
     -- A role that has the purpose serve only on the first shard can still send.
     IF NOT has_table_privilege('vtq._idempotency_key', 'INSERT') THEN
         RETURN QUERY SELECT * FROM vtq.enqueue(messages, defaults);

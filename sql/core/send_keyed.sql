@@ -403,7 +403,7 @@ CREATE OR REPLACE FUNCTION vtq._check_unique_scope(has_key boolean, unique_scope
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF unique_scope NOT IN ('kind', 'queue') THEN

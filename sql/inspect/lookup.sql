@@ -104,7 +104,7 @@ CREATE OR REPLACE FUNCTION vtq._check_one_kind(queue text, unique_key text, kind
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF num_nonnulls(VARIADIC kinds) > 1 THEN

@@ -140,7 +140,7 @@ AS $$
 DECLARE
     caller text := vtq._caller();
     scheduled text[] := ARRAY(SELECT DISTINCT s.queue FROM vtq._schedule AS s WHERE s.queue = ANY (queues));
-    served text[] := ARRAY(SELECT q FROM unnest(scheduled) AS q WHERE vtq._missing_grants(q, caller, 'work_without_notices'::text) IS NULL);
+    served text[] := ARRAY(SELECT q FROM unnest(scheduled) AS q WHERE vtq._missing_grants(q, caller, 'work'::text) IS NULL);
 BEGIN
     IF cardinality(scheduled) > 0 AND cardinality(served) = 0 THEN
         PERFORM vtq._check_worker(scheduled[1], caller);
@@ -218,7 +218,7 @@ BEGIN
         FROM vtq._interval_runs(schedule, least(started, (vtq._backlog_head(stored) ->> 'replaced_at')::timestamptz, pause_end)) AS r;
     END IF;
     IF is_planner AND skipped_ct > 0 AND NOT has_table_privilege('vtq._tick', 'INSERT') THEN
-        needs_owner := vtq._missing_grants(stored.queue, current_user::text, 'work_without_notices'::text) IS NULL;
+        needs_owner := vtq._missing_grants(stored.queue, current_user::text, 'work'::text) IS NULL;
     END IF;
     IF needs_owner OR cardinality(ticks) > 0 AND NOT (
         has_table_privilege('vtq._tick', 'INSERT')

@@ -4,6 +4,7 @@
 --   queues   the caller's queues; null for all
 --   queue, name, value   as in vtq.signal
 --   msg_id, unique_key   the message: one of them is null
+--   kind     as in vtq.signal_by_key
 --   returns  outcome: as in vtq.signal; null, and nothing is stored, if the message is in another queue · found_id: as in
 --            vtq.signal_by_key
 --   writes, raises   as vtq.signal
@@ -15,6 +16,7 @@ CREATE OR REPLACE FUNCTION vtq._signal_within(
     unique_key text,
     name text,
     value jsonb,
+    kind text DEFAULT NULL,
     OUT outcome text,
     OUT found_id bigint
 )
@@ -24,13 +26,13 @@ SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF vtq._signals_as_owner(vtq._current_name(queue), msg_id) THEN
-        SELECT s.outcome, s.found_id INTO outcome, found_id FROM vtq._signal_as_owner(queues, queue, msg_id, unique_key, name, value) AS s;
+        SELECT s.outcome, s.found_id INTO outcome, found_id FROM vtq._signal_as_owner(queues, queue, msg_id, unique_key, name, value, kind) AS s;
         RETURN;
     ELSIF unique_key IS NULL THEN
         outcome := vtq.signal(queue, msg_id, name, value);
         found_id := msg_id;
     ELSE
-        SELECT s.outcome, s.msg_id INTO outcome, found_id FROM vtq.signal_by_key(queue, unique_key, name, value) AS s;
+        SELECT s.outcome, s.msg_id INTO outcome, found_id FROM vtq.signal_by_key(queue, unique_key, name, value, kind) AS s;
     END IF;
     IF outcome <> 'unknown' AND queues IS NOT NULL THEN
         PERFORM FROM vtq._lock_addressee(vtq._current_name(queue), found_id) AS a WHERE a.queue = ANY (queues);
@@ -88,6 +90,7 @@ CREATE OR REPLACE FUNCTION vtq._signal_as_owner(
     unique_key text,
     name text,
     value jsonb,
+    kind text DEFAULT NULL,
     OUT outcome text,
     OUT found_id bigint
 )
@@ -113,7 +116,8 @@ BEGIN
     PERFORM vtq._lock_more_as_owner(q.name, written) FROM (SELECT named UNION SELECT moved_to) AS q (name);
     SELECT s.outcome, s.found_id INTO outcome, found_id
     FROM vtq._signal_within(
-        ARRAY(SELECT a.name FROM unnest(allowed) AS a (name) WHERE queues IS NULL OR a.name = ANY (queues)), queue, msg_id, unique_key, name, value
+        ARRAY(SELECT a.name FROM unnest(allowed) AS a (name) WHERE queues IS NULL OR a.name = ANY (queues)),
+        queue, msg_id, unique_key, name, value, kind
     ) AS s;
     -- The HTTP API reports a queue that its caller lacks.
     IF outcome IS NULL AND (queues IS NULL OR moved_to = ANY (queues)) THEN

@@ -73,7 +73,7 @@ BEGIN
     queue := vtq._lock_current_name(queue);
     PERFORM vtq._check_sought_key(unique_key);
     IF vtq._signals_as_owner(queue, NULL) THEN
-        SELECT s.outcome, s.found_id INTO outcome, msg_id FROM vtq._signal_as_owner(NULL, queue, NULL, unique_key, name, value) AS s;
+        SELECT s.outcome, s.found_id INTO outcome, msg_id FROM vtq._signal_as_owner(NULL, queue, NULL, unique_key, name, value, kind) AS s;
         RETURN;
     END IF;
     PERFORM vtq._check_dlq(queue), vtq._check_step('', 0, 0, name, 'signal', 0);
@@ -101,7 +101,7 @@ COMMENT ON FUNCTION vtq.signal_by_key(text, text, text, jsonb, text)
 CREATE OR REPLACE FUNCTION vtq._signalled_with_key(queue text, unique_key text, kind text)
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 SET jit = off
 AS $$
 DECLARE

@@ -264,7 +264,7 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._decla
 pub(super) const HAS_FLOORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._low_water') AND a.attname = 'floor_series')";
 
-/// Whether the migration `record_idempotent_sends` has run.
+/// Whether migration 26 has run.
 pub(super) const HAS_IDEMPOTENT_SENDS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._idempotency_key') AND a.attname = 'msg_ids')";
 
