@@ -32,7 +32,7 @@ BEGIN
     END IF;
     IF jsonb_typeof(failure -> 'failures') = 'array' THEN
         UPDATE vtq._writable_step AS s
-        SET among = ARRAY(SELECT jsonb_array_elements_text(failure -> 'failures')), state = 'failed',
+        SET among = vtq._failures_as_sent(failure -> 'failures'), state = 'failed',
             error = coalesce(s.error, 'some of its children had failed when the job continued')
         WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND s.kind = 'children'
             AND s.state IN ('failed', 'done') AND coalesce(s.among, '{}') = '{}';

@@ -80,6 +80,9 @@ BEGIN
                 AND s.digest IS NULL AND value ->> 'digest' IS NOT NULL;
             SELECT jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error)) INTO steps FROM vtq._readable_step AS s
             WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND s.name = names[i];
+        ELSIF types[i] = 'pair' THEN
+            value := vtq._load_steps(queue, msg_ids[i], lease.run) -> names[i];
+            steps := CASE WHEN value IS NULL THEN '{}' ELSE jsonb_build_object(names[i], vtq._pair_children(names[i], value, contents[i])) END;
         ELSIF loaded_bytes > 1048576 THEN
             replies[i] := '';
             CONTINUE;

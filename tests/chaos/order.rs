@@ -16,6 +16,7 @@ pub(crate) enum Shop {
 
 impl Job for Shop {
     const QUEUE: &'static str = "q";
+    const KIND: Option<&'static str> = None;
     type State = Message;
 
     async fn run(self, message: &Message, context: Context) -> Result<(), Failure> {

@@ -15,6 +15,7 @@ struct Deliver {
 
 impl Job for Deliver {
     const QUEUE: &'static str = "hooks";
+    const KIND: Option<&'static str> = None;
     type State = Client;
 
     async fn run(self, client: &Client, _: Context) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-"""JSON has only string keys. The sender hears about those that no annotation restores."""
+"""JSON has only string keys. Those that no annotation restores are rejected in an argument, and reported in a result."""
 
 from dataclasses import dataclass
 from http import HTTPMethod
@@ -42,32 +42,37 @@ def job_with(annotation):
     ("annotation", "value", "problem"),
     [
         (dict, {7: "a"}, "value has a key of the type int"),
-        (Any, [{"a": {7: "a"}}], "value.0.* has a key of the type int"),
+        (Any, [{"a": {7: "a"}}], "value.0.a has a key of the type int"),
         (Upload, Upload({7: "a"}), "value.fields has a key of the type int"),
-        (Any, Upload({7: "a"}), "value.fields has a key of the type int"),
-        (dict[int, Any], {1: {True: "a"}}, "value.* has a key of the type bool"),
-        (dict, {"a": Unresolvable({7: "a"})}, "value.*.fields has a key of the type int"),
-        (Account, Account(ada={7: "a"}), "value.* has a key of the type int"),
-        (dict[UUID | str, int], {UUID(int=1): 1}, "value has a key of the type UUID"),
+        (dict, {UUID(int=1): 1}, "value has a key of the type UUID"),
+        (dict[Any, int], {7: 1}, "value has a key of the type int"),
+        (dict[int, Any], {1: {True: "a"}}, "value.1 has a key of the type bool"),
+        (dict, {"a": Unresolvable({7: "a"})}, "value.a has the type Unresolvable"),
+        (Account, Account(ada={7: "a"}), "value.ada has a key of the type int"),
     ],
 )
-def test_a_key_that_becomes_a_string_is_reported_once(caplog, annotation, value, problem):
-    job = job_with(annotation)
+def test_a_key_that_would_become_a_string_is_rejected(annotation, value, problem):
+    with pytest.raises(vtq.PayloadError, match=f"job 'consume': payload.{problem}"):
+        job_with(annotation).prepare(value)
 
-    job.prepare(value)
-    job.prepare(value)
+
+def test_a_key_that_its_union_turns_into_a_string_is_reported_once(caplog):
+    job = job_with(dict[UUID | str, int])
+
+    job.prepare({UUID(int=1): 1})
+    job.prepare({UUID(int=1): 1})
 
     (warning,) = warnings(caplog)
-    assert f"job 'consume', payload.{problem}" in warning
+    assert "job 'consume', payload.value has a key of the type UUID" in warning
 
 
 @pytest.mark.parametrize(
     ("annotation", "value"),
     [
         (dict[int, str], {7: "a"}),
-        (dict[UUID, Any], {UUID(int=1): (1, 2)}),
-        (dict, {HTTPMethod.GET: UUID(int=1)}),
-        (Upload, Upload({"7": {1, 2}})),
+        (dict[UUID, Any], {UUID(int=1): [1, 2]}),
+        (dict, {HTTPMethod.GET: HTTPMethod.PUT}),
+        (Upload, Upload({"7": [1, 2]})),
     ],
 )
 def test_a_key_that_arrives_is_not_reported(caplog, annotation, value):
@@ -76,14 +81,9 @@ def test_a_key_that_arrives_is_not_reported(caplog, annotation, value):
     assert warnings(caplog) == []
 
 
-def test_a_key_in_a_schedule_is_reported_once(app, db, caplog):
-    @app.job
-    def report(counts: dict): ...
-
-    for name in ("daily", "weekly"):
-        report.schedule_add(db, vtq.Schedule("0 0 29 2 *", name=name, arguments={"counts": {7: 1}}))
-
-    assert len(warnings(caplog)) == 1
+def test_a_key_in_a_schedule_is_rejected(db):
+    with pytest.raises(vtq.PayloadError, match="has a key of the type int"):
+        job_with(dict).schedule_add(db, vtq.Schedule("0 0 29 2 *", arguments={"value": {7: 1}}))
 
 
 def test_a_publisher_leaves_the_keys_to_the_annotations_of_subscribers(db, caplog):

@@ -34,10 +34,11 @@ def test_tasks_are_enqueued_in_a_transaction_and_run_by_the_worker(empty_url, py
     with psycopg.connect(empty_url, autocommit=True) as db:
         db.execute("CREATE TABLE effect (n serial, text text)")
         run("-m", "django", "migrate")
-        assert run("enqueue.py") == "emails/1\n"
+        routine = run("enqueue.py").strip()
         log = run("-m", "django", "vtq_worker", "--once", "--concurrency", "1", "--", "--quiet")
 
-        assert rows(db, "SELECT text FROM effect ORDER BY n") == [("urgent emails/2 1",), ("routine emails/1 1",)]
+        (first,), (second,) = rows(db, "SELECT text FROM effect ORDER BY n")
+        assert first.startswith("urgent 2-") and second == f"routine {routine} 1"
         assert rows(db, "SELECT error_class FROM vtq.dlq_list('emails')") == [("LookupError",)]
         assert "LookupError: no address" in log
         queued = "SELECT state, headers ->> 'vtq_kind' FROM vtq.find('default') ORDER BY msg_id"

@@ -92,7 +92,7 @@ from shop.tasks import invoice, welcome
 first = welcome.enqueue()
 for _ in "before", "after":
     second = invoice.enqueue()
-    assert (second.task.name, second.status, second.id) == ("invoice", "FAILED", "default/0"), second
+    assert (second.task.name, second.status, second.id[:2]) == ("invoice", "FAILED", "0-"), second
     assert "the kind shop.tasks.welcome" in second.errors[0].traceback
     assert welcome.enqueue().id == first.id
     run_jobs()

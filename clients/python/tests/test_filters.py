@@ -7,8 +7,11 @@ from decimal import Decimal
 from typing import Annotated, Any, NamedTuple
 from uuid import UUID
 
+import pytest
 from pydantic import AfterValidator, BaseModel, Field, PlainSerializer, field_serializer, field_validator
 from pydantic.alias_generators import to_camel
+
+import vtq
 
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
 IN_TOKYO = NOON.astimezone(timezone(timedelta(hours=9)))
@@ -85,7 +88,7 @@ CASES = [
     (dict[int, int], {1: 1}, {1: 1, 2: 2}, {2: 1}),
     (datetime, date(2030, 1, 1), date(2030, 1, 1), NOON),
     (datetime, IN_TOKYO, NOON, LATER, NOON.replace(tzinfo=None)),
-    (Any, NOON, IN_TOKYO, "2030-13-01T12:00:00Z", "now"),
+    (Any, NOON, IN_TOKYO.isoformat(), "2030-13-01T12:00:00Z", "now"),
     (Annotated[str, AfterValidator(str.lower)], "Ann", "ANN", "Bob"),
     (Annotated[int, AfterValidator(lambda n: 2 * n)], 1, 1, 2),
     (Annotated[int, PlainSerializer(str)], 1, 1, 2),
@@ -134,22 +137,32 @@ def test_a_misspelled_field_matches_nothing(app, db):
     assert greet.cancel_all(db, {"customer_id": 1}) == 1
 
 
-def test_a_call_for_all_jobs_warns_unless_it_selects_one_of_several_queues(app, db, caplog):
+def test_only_sends_and_schedules_default_to_the_first_of_several_queues(app, db):
     @app.job(queue=["default", "urgent"])
     def export(tenant: str): ...
 
-    def call_all(job):
-        caplog.clear()
-        cancelled = job.cancel_all(db, {"tenant": "acme"})
-        job.dead_letters(db), job.retry_dead_letters(db), job.purge_dead_letters(db), job.purge_dead_letters(db, [1])
-        return cancelled, [record.event for record in caplog.records]
-
     app.migrate()
-    for queue in "default", "urgent":
-        export.in_queue(queue).enqueue(db, "acme")
+    msg_id = export.enqueue(db, "acme")
+    export.in_queue("urgent").enqueue(db, "globex")
+    export.schedule_add(db, vtq.Schedule("0 0 29 2 *", arguments={"tenant": "acme"}))
 
-    assert call_all(export.in_queue("urgent").using(max_attempts=1)) == (1, [])
-    assert call_all(export.in_queue("default")) == (1, [])
-    export.in_queue("urgent").enqueue(db, "acme")
-    assert call_all(export) == (0, ["first_queue_only"] * 4)
-    assert call_all(export) == (0, [])
+    for call in (
+        *(
+            lambda job, name=name: getattr(job, name)(db, msg_id)
+            for name in ("lookup", "cancel", "progress", "saved_steps")
+        ),
+        *(
+            lambda job, name=name: getattr(job, name)(db)
+            for name in ("dead_letters", "retry_dead_letters", "purge_dead_letters")
+        ),
+        lambda job: job.result(db, msg_id, timeout=0),
+        lambda job: job.signal(db, msg_id, "go"),
+        lambda job: job.signal_by_key(db, "key", "go"),
+        lambda job: job.reschedule(db, msg_id, delay=0),
+        lambda job: job.cancel_all(db, {"tenant": "acme"}),
+    ):
+        with pytest.raises(TypeError, match=r"has the queues 'default', 'urgent'.*in_queue"):
+            call(export.using(max_attempts=1))
+
+    assert export.in_queue("urgent").using(max_attempts=1).cancel_all(db, {"tenant": "globex"}) == 1
+    assert export.in_queue("default").cancel(db, msg_id)

@@ -121,7 +121,7 @@ def test_a_handler_gets_plain_floats(app, db):
     assert [(type(number), number) for number in received] == [(float, 1.5)] * 7
 
 
-def test_a_worker_warns_once_about_each_argument_that_it_drops(app, db, caplog):
+def test_a_worker_warns_once_about_each_key_that_it_drops(app, db, caplog):
     @app.job
     def purge(account: int, boxes: list[Box] = (), user: Camel | None = None, counts: dict[int, int] | None = None): ...
 
@@ -132,12 +132,12 @@ def test_a_worker_warns_once_about_each_argument_that_it_drops(app, db, caplog):
     assert caplog.text == ""
 
     for _ in range(2):
-        boxes = [{"size": 1}, {"size": 1, "color": 2}, {"size": 1, "color": 3}]
-        send(db, "purge", {"account": 7, "dry_run": "s3cret", "boxes": boxes})
+        boxes = [{"size": 1}, {"size": 1, "color": "s3cret"}, {"size": 1, "color": 3}]
+        send(db, "purge", {"account": 7, "boxes": boxes})
     assert testing.drain(app, concurrency=1).done == 2
 
     (warning,) = caplog.records
-    assert "'boxes.1.color', 'dry_run'." in warning.message and "s3cret" not in warning.message
+    assert "'boxes.1.color'." in warning.message and "s3cret" not in warning.message
     assert (warning.event, warning.kind) == ("unknown_arguments", "purge")
 
 

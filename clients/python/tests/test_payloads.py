@@ -89,7 +89,7 @@ def test_random_payloads_survive_postgresql(app, db):
 @pytest.mark.parametrize(
     ("value", "message"),
     [
-        ({"price": Decimal("0.1")}, "payload.value.price is a Decimal, but would arrive as a float"),
+        ({"price": Decimal("0.1")}, "payload.value.price has the type Decimal, but would arrive as float"),
         ([float("nan")], "payload.value.0 is nan"),
         ({float("inf")}, "payload.value.0 is inf"),
         (Decimal("Infinity"), "payload.value is Infinity"),

@@ -190,7 +190,7 @@ def test_doubtful_handlers_get_warnings_and_late_children_are_cancelled(app, db,
         await ctx.astep("poll", partial(act, calls, "poll", 1))
         with suppress(TimeoutError):
             await asyncio.wait_for(ctx.astep("hang", asyncio.Event().wait), 0.01)
-        await asyncio.gather(ctx.await_for("approved"), ctx.asleep("nap", 60))
+        await ctx.await_for("approved")
 
     msg_id = doubtful.enqueue(db)
     drain_until(app, lambda: "approved" in steps(db, msg_id))
@@ -201,7 +201,6 @@ def test_doubtful_handlers_get_warnings_and_late_children_are_cancelled(app, db,
         ("step_failure_replayed", "poll"),
         ("step_failure_replaced", "poll"),
         ("step_abandoned", "hang"),
-        ("step_sleep_beside_wait", "nap"),
     ]
 
 

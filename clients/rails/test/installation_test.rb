@@ -43,12 +43,12 @@ class InstallationTest < ApplicationTest
     append("app/jobs/native_job.rb", "class NativeJob\n  include Sidekiq::Job\nend\n")
     append("app/jobs/pay_job.rb", <<~RUBY)
       class PayJob < ApplicationJob
-        sidekiq_options retry: false
+        sidekiq_options retry: false, queue: "pay"
         class Refund < self; end
       end
     RUBY
     append("app/jobs/sync_job.rb", "SyncJob.sidekiq_options retry: 7\n")
-    warning = "PayJob: sidekiq_options retry: false has no effect. Write instead: vtq_options max_attempts: 1"
+    warning = %(PayJob: sidekiq_options queue: "pay" has no effect. Write instead: queue_as "pay")
 
     output = shell("bundle install --local && bin/rails generate vtq:install")
 

@@ -44,7 +44,7 @@ class PeersTest < ApplicationTest
       end
     RUBY
 
-    output = switch
+    output = switch(migrate: "! bin/rails db:migrate")
     assert_includes output, "total_limit: 5 has no effect, and vtq has no equivalent"
     line = output[/SyncJob: GoodJob's perform_limit: 2 has no effect. Write instead: (.*)/, 1]
     append("app/jobs/sync_job.rb", "SyncJob.#{line.sub('YOUR_KEY', 'arguments.first')}\n")
@@ -80,9 +80,10 @@ class PeersTest < ApplicationTest
 
   private
 
-  def switch
+  def switch(migrate: "bin/rails db:migrate")
     append("Gemfile", %(gem "vtq-rails"\n))
-    shell("bundle install --local --no-cache && bin/rails generate vtq:install && bin/rails db:create db:migrate")
+    shell("bundle install --local --no-cache && bin/rails generate vtq:install && bin/rails db:create")
+      .concat(shell(migrate))
   end
 
   def lines

@@ -9,7 +9,7 @@ import type { BatchSummary, Context } from './context.js';
 import { LeaseLost } from './errors.js';
 import { parse } from './json.js';
 import type { Logger } from './logger.js';
-import { encodeResult } from './payload.js';
+import { encodeResult, requireResult } from './payload.js';
 import { progressFrame } from './progress.js';
 import { type AttemptFields, BATCH_HEADER, BATCH_SUMMARY_HEADER, type CancelCause, type Suspension, TOPIC_HEADER } from './protocol.js';
 import type { Requests } from './requests.js';
@@ -18,6 +18,12 @@ import type { StepMethods } from './step-methods.js';
 import { currentStepCall, Steps } from './steps.js';
 
 type SummaryHeader = Omit<BatchSummary, 'batchId' | 'isCancelled'> & { batch_id: number; is_cancelled: boolean };
+
+interface JobSettings {
+  saveFailure: boolean;
+  declaresResult: boolean;
+  logger: Logger | undefined;
+}
 
 const ACK = 'SELECT vtq.ack_one($1::text, $2::text::bigint, $3::text::integer, $4::text::integer)::text AS acked';
 const ACK_WITH_RESULT = `SELECT
@@ -38,7 +44,7 @@ export class Attempt implements Context {
   readonly #send: (line: string) => void;
   readonly #requests: Requests;
   #steps: Steps | undefined;
-  #job: { saveFailure: boolean; logger: Logger | undefined } | undefined;
+  #job: JobSettings | undefined;
   #headers: Record<string, unknown> | undefined;
   #chain: Chain | undefined;
   #controller: AbortController | undefined;
@@ -119,7 +125,7 @@ export class Attempt implements Context {
   }
 
   /** Call it before the handler, with the settings for its steps and the chain that calls it. */
-  begin(job: { saveFailure: boolean; logger: Logger | undefined }, chain: Chain): void {
+  begin(job: JobSettings, chain: Chain): void {
     this.#job = job;
     this.#chain = chain;
   }
@@ -148,6 +154,7 @@ export class Attempt implements Context {
 
   readonly complete = async (transaction: Connection, result?: unknown): Promise<void> => {
     this.#steps?.throwIfEnded();
+    if (this.#job?.declaresResult && this.#frame.wants_result) requireResult(this.kind, result);
     const values = this.#lease();
     const json = this.resultJson(result);
     if (json !== undefined) values.push(json);

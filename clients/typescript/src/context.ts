@@ -61,7 +61,8 @@ export interface Context extends Omittable<OmittableMembers> {
   /**
    * Acknowledges the job in your open transaction, so that both commit or neither does. Make it the last statement.
    * It throws `LeaseLost` if this attempt no longer has the lease, and you must then roll back.
-   * `result` replaces the handler's return value, which comes too late to be stored.
+   * `result` replaces the handler's return value, which comes too late to be stored. If the job has `keepResult` or
+   * `resultSchema`, and the sender wants the result, omitting it throws.
    */
   readonly complete: (transaction: Connection, result?: unknown) => Promise<void>;
   /** Reports a percentage from 0 to 100, a note, or both. It may be called often. */

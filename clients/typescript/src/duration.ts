@@ -1,5 +1,7 @@
 import { inspect } from 'node:util';
 
+import { isTemporalDuration, type TemporalDuration } from './temporal.js';
+
 /** The longest delay that `setTimeout` accepts. */
 export const MAX_TIMER_MS = 2 ** 31 - 1;
 
@@ -27,9 +29,10 @@ const RULE = "it must be zero or more seconds, or a string such as '30s', '5 min
 
 type UnitInitial = 'u' | 's' | 'm' | 'h' | 'd' | 'w' | 'y';
 
-/** A number of seconds, or text such as `'500ms'`, `'90 s'`, `'1h30m'`, `'2 days'`, `'00:05:00'` or `'PT30S'`. */
+/** A number of seconds, a `Temporal.Duration`, or text such as `'500ms'`, `'90 s'`, `'1h30m'`, `'2 days'`, `'00:05:00'` or `'PT30S'`. */
 export type Duration =
   | number
+  | TemporalDuration
   | `${number}${UnitInitial | Uppercase<UnitInitial>}${string}`
   | `${number}:${number}:${number}`
   | `${'P' | 'PT'}${number}${string}`;
@@ -38,7 +41,7 @@ export function seconds(name: string, duration: Duration): number {
   const reject = (rule: string): never => {
     throw new TypeError(`${name} is ${inspect(duration)}: ${rule}`);
   };
-  const result = typeof duration === 'string' ? parse(duration, reject) : duration;
+  const result = typeof duration === 'string' || isTemporalDuration(duration) ? parse(duration.toString(), reject) : duration;
   return Number.isFinite(result) && result >= 0 ? result : reject(RULE);
 }
 

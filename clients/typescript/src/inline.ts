@@ -34,7 +34,7 @@ const { setTimeout, clearTimeout } = timers;
 /** How long a handler may ignore its signal before the next job starts. */
 const GRACE_MS = 1000;
 /** A request without an answer would hang its handler, so the type requires all of them. */
-const STEP_REQUESTS: Record<StepRequest['type'], true> = { load: true, save: true, start: true, fail: true, check: true, committed: true, verify: true, try: true, tried: true, cancel: true };
+const STEP_REQUESTS: Record<StepRequest['type'], true> = { load: true, save: true, start: true, fail: true, check: true, committed: true, verify: true, try: true, tried: true, cancel: true, pair: true };
 const COUNTS: Partial<Record<Settled['outcome'], keyof Summary>> = { done: 'done', retry: 'retried', dead: 'dead', released: 'released' };
 
 const READ = 'SELECT vtq.inline_read($1::text::jsonb, $2::text::boolean) AS frames';

@@ -12,7 +12,7 @@ import { andThen, type Eventually, mapInOrder } from './eventually.js';
 import { ambientHeaders, mergeHeaders, stringifyHeaders } from './headers.js';
 import { checkId } from './id.js';
 import { keysOf } from './keys.js';
-import { type Logger, warnOnce } from './logger.js';
+import type { Logger } from './logger.js';
 import { type Message, Prepared } from './message.js';
 import {
   checkOptions,
@@ -41,7 +41,7 @@ export interface JobOptions<Payload = unknown, Decoded = Payload, Queue extends 
   extends Omit<SendOptions<Payload>, (typeof TIME_OPTIONS)[number] | 'batchId'> {
   /**
    * A name, a pattern such as `tenant_*`, or an array of them. The default is `default`.
-   * Workers run the job in all of them. A call uses the first, unless `inQueue` selects another.
+   * Workers run the job in all of them. Sends and schedules default to the first. The other methods need `inQueue`.
    */
   queue?: Queue;
   /** A cron expression, an interval such as `every('90m')`, or a schedule with more settings. */
@@ -195,6 +195,10 @@ export class Definition implements Job {
     return this.#owner.logger;
   }
 
+  get declaresResult(): boolean {
+    return (this.defaults.keepResult ?? false) !== false || this.#options.resultSchema !== undefined;
+  }
+
   async enqueue(connection: Connection, payload: unknown, options?: SendOptions): Promise<Sent> {
     const [sent] = (await this.enqueueBatch(connection, [payload], options)) as [Sent];
     return sent;
@@ -213,7 +217,7 @@ export class Definition implements Job {
   prepare(payload: unknown, options?: SendOptions): Message {
     // The caller may change the payload after this call. An error in it is reported when the message is sent.
     const snapshot = this.snapshot([payload], options);
-    return new Prepared({ ...this.#scope(), payload, resultSchema: this.#options.resultSchema, encode: (ambient) => this.encode(snapshot, ambient) });
+    return new Prepared({ ...this.#destination(), payload, resultSchema: this.#options.resultSchema, encode: (ambient) => this.encode(snapshot, ambient) });
   }
 
   async result(connection: Connection, msgId: string, options?: WaitOptions): Promise<unknown> {
@@ -240,44 +244,42 @@ export class Definition implements Job {
   }
 
   async cancelAll(connection: Connection, payload: unknown, options: CancelOptions = {}): Promise<number> {
-    return cancelAll(connection, this.#scopeOfAll('cancelAll'), payload, options);
+    return cancelAll(connection, this.#scope(), payload, options);
   }
 
   async signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome> {
-    return signal(connection, this.queueName(), target, name, value);
+    return signal(connection, this.#scope().queue, target, name, value);
   }
 
   async savedSteps(connection: Connection, msgId: string): Promise<Map<string, unknown>> {
-    return savedSteps(connection, this.queueName(), msgId);
+    return savedSteps(connection, this.#scope().queue, msgId);
   }
 
   async deadLetters(connection: Connection, options: DeadLetterOptions = {}): Promise<JobInfo[]> {
-    return deadLetters(connection, this.#scopeOfAll('deadLetters'), options);
+    return deadLetters(connection, this.#scope(), options);
   }
 
   async retryDeadLetters(connection: Connection, selection?: readonly string[] | { limit: number }): Promise<number> {
-    const scope = Array.isArray(selection) ? this.#scope() : this.#scopeOfAll('retryDeadLetters');
-    return retryDeadLetters(connection, scope, selection);
+    return retryDeadLetters(connection, this.#scope(), selection);
   }
 
   async purgeDeadLetters(connection: Connection, selection?: readonly string[] | { olderThan: Duration }): Promise<number> {
-    const scope = Array.isArray(selection) ? this.#scope() : this.#scopeOfAll('purgeDeadLetters');
-    return purgeDeadLetters(connection, scope, selection);
+    return purgeDeadLetters(connection, this.#scope(), selection);
   }
 
-  #scope(): Scope {
+  /** For a send or a schedule, which default to the first queue. */
+  #destination(): Scope {
     return { queue: this.queueName(), kind: this.kind };
   }
 
-  /** Warns, because the caller may expect the operation to cover all queues of the job. */
-  #scopeOfAll(operation: string): Scope {
-    const scope = this.#scope();
+  /** For every other method. */
+  #scope(): Scope {
     // The copy that `inQueue` returns has one queue in its options.
     if (this.queues.length > 1 && Array.isArray(this.#options.queue)) {
-      const text = `${operation} of job ${inspect(this.kind)} covers only its first queue, ${inspect(this.queue)}: call it with inQueue for each queue`;
-      warnOnce(this.#owner.logger, { event: 'first_queue_only', ...scope, operation }, text);
+      const queues = this.queues.map((queue) => inspect(queue)).join(', ');
+      throw new TypeError(`job ${inspect(this.kind)} has the queues ${queues}, each with its own IDs and keys: select a queue with inQueue`);
     }
-    return scope;
+    return this.#destination();
   }
 
   /** Returns a copy of a declared job that has a handler. */
@@ -286,7 +288,7 @@ export class Definition implements Job {
   }
 
   async progress(connection: Connection, msgId: string): Promise<Progress | undefined> {
-    return readProgress(connection, this.queueName(), checkId('msgId', msgId));
+    return readProgress(connection, this.#scope().queue, checkId('msgId', msgId));
   }
 
   inQueue(queue: string): Job {
@@ -315,14 +317,15 @@ export class Definition implements Job {
       const keys = { uniqueKey, groupKey, exclusiveKey };
       const { logger } = this.#owner;
       const messages = Array.from(payloads, (payload) => {
-        texts.push(this.codec.serialize(payload));
-        return { json: texts.at(-1) ?? '', keys: keysOf(keys, payload, this.kind, logger) };
+        const json = this.codec.serialize(payload);
+        texts.push(json);
+        return { json, keys: keysOf(keys, payload, json, this.kind) };
       });
       // The database rejects these options in a send without a unique key.
       if (typeof uniqueKey === 'function' && !messages.some((message) => 'uniqueKey' in message.keys)) {
         for (const name of UNIQUE_OPTIONS) Reflect.deleteProperty(merged, name);
       }
-      return { ...this.#scope(), headers: stringifyHeaders({ ...this.defaults.headers, ...given }), options: copyOf(merged), messages, logger, texts };
+      return { ...this.#destination(), headers: stringifyHeaders({ ...this.defaults.headers, ...given }), options: copyOf(merged), messages, logger, texts };
     } catch (error) {
       return { error, texts };
     }
@@ -361,8 +364,8 @@ export class Definition implements Job {
     const { payload, name = this.kind, ...schedule } = this.#checkSchedule(given);
     const { headers, delay, priority, maxAttempts, backoff, timeout } = this.defaults;
     return andThen(this.codec.encode(payload), (text) => {
-      const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload, this.kind, this.#owner.logger) };
-      return { ...toSql(schedule), ...messageToSql(options), ...this.#scope(), payload: text, headers, name };
+      const options = { delay, priority, maxAttempts, backoff, timeout, ...keysOf(this.defaults, payload, text, this.kind) };
+      return { ...toSql(schedule), ...messageToSql(options), ...this.#destination(), payload: text, headers, name };
     });
   }
 

@@ -4,7 +4,6 @@
 
 import { inspect } from 'node:util';
 
-import { type Logger, warnOnce } from './logger.js';
 import { KEY_OPTIONS, type SendOptions } from './options.js';
 
 export type KeyOption = (typeof KEY_OPTIONS)[number];
@@ -13,20 +12,29 @@ export type Keys = Partial<Record<KeyOption, string>>;
 /** Shorter names often differ in one letter on purpose. */
 const MIN_LETTERS = 4;
 
-export function keysOf(options: Pick<SendOptions, KeyOption>, payload: unknown, kind: string, logger: Logger | undefined): Keys {
+/** What a template literal makes of a missing value, and of an object. */
+const ACCIDENTS = ['undefined', '[object Object]'];
+
+/** `json` is the serialized payload. */
+export function keysOf(options: Pick<SendOptions, KeyOption>, payload: unknown, json: string, kind: string): Keys {
   const keys: Keys = {};
   for (const name of KEY_OPTIONS) {
     const option = options[name];
     const key: unknown = typeof option === 'function' ? option(payload) : option;
     if (typeof key === 'string') keys[name] = key;
     else if (key !== undefined && key !== null) throw new TypeError(`${name} is ${inspect(key)}: it must be a string`);
-    if (typeof option !== 'function' || keys[name]?.includes('undefined') === false) continue;
-    for (const { property, similar } of missingProperties(option, payload)) {
-      const problem = `the ${name} of job ${inspect(kind)} reads the property ${inspect(property)}, which the payload lacks`;
-      if (similar) throw new TypeError(`${problem}: write ${inspect(similar)}, or test for an optional property with the operator in`);
-      if (key === undefined) continue;
-      const text = `${problem}, so its key contains "undefined" and may equal the keys of other jobs (repeats are not logged)`;
-      warnOnce(logger, { event: 'key_property_missing', kind, option: name, property }, text);
+    if (typeof option !== 'function') continue;
+    const what = (): string => `the ${name} of job ${inspect(kind)}`;
+    const missing = keys[name]?.includes('undefined') === false ? [] : missingProperties(option, payload);
+    const misspelled = missing.find(({ similar }) => similar);
+    if (misspelled) {
+      const problem = `${what()} reads the property ${inspect(misspelled.property)}, which the payload lacks`;
+      throw new TypeError(`${problem}: write ${inspect(misspelled.similar)}, or test for an optional property with the operator in`);
+    }
+    const accident = ACCIDENTS.find((text) => keys[name]?.includes(text) && !json.includes(text));
+    if (accident) {
+      const cause = missing[0] ? `: the payload lacks the property ${inspect(missing[0].property)}` : '';
+      throw new TypeError(`${what()} contains "${accident}", so it may equal the keys of other jobs${cause}. Build it from strings and numbers that are present`);
     }
   }
   return keys;

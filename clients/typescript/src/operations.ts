@@ -9,9 +9,10 @@ import { parse, stringify } from './json.js';
 import { ANY_STATE } from './kinds.js';
 import { checkOptions, isoTime } from './options.js';
 import { KIND_HEADER } from './protocol.js';
+import type { Time } from './temporal.js';
 
 /** The new time of `job.reschedule`. */
-export type RescheduleOptions = { delay: Duration; visibleAt?: never } | { visibleAt: Date; delay?: never };
+export type RescheduleOptions = { delay: Duration; visibleAt?: never } | { visibleAt: Time; delay?: never };
 
 /** The options of `job.cancel` and `job.cancelAll`. */
 export interface CancelOptions {

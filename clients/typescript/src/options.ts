@@ -3,6 +3,7 @@
 import { inspect } from 'node:util';
 
 import { type Duration, seconds } from './duration.js';
+import { isTemporal, isTemporalInstant, type Time } from './temporal.js';
 
 /** The delay before a retry. The default is exponential, from 5 seconds to 5 minutes. */
 export interface Backoff {
@@ -22,7 +23,7 @@ export interface SendOptions<Payload = unknown> {
   /** Delays the first attempt. */
   delay?: Duration;
   /** The time of the first attempt. */
-  visibleAt?: Date;
+  visibleAt?: Time;
   /** One of the queue's `priorities`. */
   priority?: number;
   /** The number of attempts, including the first. */
@@ -31,9 +32,9 @@ export interface SendOptions<Payload = unknown> {
   /** How long one attempt may run. `null` removes the limit. */
   timeout?: Duration | null;
   /** No attempt starts after this time. */
-  expiresAt?: Date;
+  expiresAt?: Time;
   /** No retry starts after this time. */
-  retryUntil?: Date;
+  retryUntil?: Time;
   /** At most one job in the queue has this key. */
   uniqueKey?: Key<Payload>;
   uniqueUntil?: 'done' | 'started';
@@ -125,7 +126,7 @@ export function checkOptions<Options extends object>(what: string, options: Opti
 
 /** Copies the dates and the nested objects of options, so that the caller can change them. */
 export function copyOf<Value>(value: Value): Value {
-  if (typeof value !== 'object' || value === null) return value;
+  if (typeof value !== 'object' || value === null || isTemporal(value)) return value;
   if (value instanceof Date) return new Date(value) as Value;
   if (Array.isArray(value)) return value.map(copyOf) as Value;
   return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, copyOf(item)])) as Value;
@@ -144,7 +145,8 @@ export function messageToSql({ backoff, timeout, ...options }: SendOptions<never
 
 export function isoTime(name: string, value: unknown): string {
   if (value instanceof Date && !Number.isNaN(value.getTime())) return value.toISOString();
-  throw new TypeError(`${name} is ${inspect(value)}: it must be a valid Date`);
+  if (isTemporalInstant(value)) return new Date(value.epochMilliseconds).toISOString();
+  throw new TypeError(`${name} is ${inspect(value)}: it must be a valid Date, a Temporal.Instant or a Temporal.ZonedDateTime`);
 }
 
 function snakeCase(name: string): string {

@@ -130,3 +130,9 @@ function describe(issue: StandardSchemaV1.Issue): string {
   const keys = path.map((segment) => String(typeof segment === 'object' ? segment.key : segment));
   return keys.length > 0 ? `${keys.join('.')}: ${message}` : message;
 }
+
+/** Checks the argument of `complete`, for a job that declares a result which its sender wants. */
+export function requireResult(kind: string, result: unknown): void {
+  if (result !== undefined) return;
+  throw new TypeError(`job ${JSON.stringify(kind)} declares a result, but its return value would come too late to be stored: pass the result, or null, to complete`);
+}

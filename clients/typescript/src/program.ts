@@ -1,6 +1,6 @@
 // Finds the `vtq` program, and explains why it did not start.
 
-import { realpathSync, statSync } from 'node:fs';
+import { readFileSync, realpathSync, statSync } from 'node:fs';
 import Module from 'node:module';
 import { delimiter, join } from 'node:path';
 
@@ -8,13 +8,14 @@ import location from './location.cjs';
 
 const PLATFORM_PACKAGE = `vtq-postgres-${process.platform}-${process.arch}`;
 const HAS_PACKAGE = /-(linux|darwin)-(x64|arm64)$/.test(PLATFORM_PACKAGE);
+const MAX_SCRIPT_BYTES = 65_536;
 
 /** The remedy for a missing program. */
 const MISSING = HAS_PACKAGE
   ? `install the package ${PLATFORM_PACKAGE}, or set VTQ_BINARY to the path of the vtq program`
   : `no package has the vtq program for ${process.platform} on ${process.arch}. On Windows, use WSL. Elsewhere, build it and set VTQ_BINARY`;
 
-/** Returns VTQ_BINARY, or else the program of the platform's package, or else a name to look up in the PATH. */
+/** Returns VTQ_BINARY, or else the program of the platform's package, or else the one in the PATH. */
 export function binary(): string {
   if (process.env.VTQ_BINARY) return process.env.VTQ_BINARY;
   // In a bundle, the location may be missing or invented, but the main script is usually near node_modules.
@@ -22,7 +23,15 @@ export function binary(): string {
     const path = file && programNear(file);
     if (path) return path;
   }
-  return 'vtq';
+  const inPath = filesNamed('vtq');
+  if (!inPath.some(isOwnCommand)) return 'vtq';
+  // If there is no other program, starting this path fails with the remedy.
+  return inPath.find((file) => !isOwnCommand(file)) ?? `/${PLATFORM_PACKAGE}/bin/vtq`;
+}
+
+/** Whether a file is this package's command `vtq`, or the script with which a package manager starts that. */
+function isOwnCommand(file: string): boolean {
+  return realpathSync(file).endsWith('/dist/vtq.js') || (statSync(file).size < MAX_SCRIPT_BYTES && readFileSync(file, 'utf8').includes('/dist/vtq.js'));
 }
 
 function programNear(file: string): string | undefined {

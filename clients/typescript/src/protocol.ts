@@ -107,7 +107,7 @@ export interface TryReport {
 
 export type StepRequest =
   | { type: 'load' }
-  | { type: 'save' | 'fail' | 'check' | 'committed' | 'verify' | 'try' | 'tried'; name: string; value: string }
+  | { type: 'save' | 'fail' | 'check' | 'committed' | 'verify' | 'try' | 'tried' | 'pair'; name: string; value: string }
   | { type: 'cancel'; name: string }
   | { type: 'start'; name: string; digest: string; children: string };
 

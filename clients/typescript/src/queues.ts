@@ -4,12 +4,13 @@ import { inspect } from 'node:util';
 
 import { type Connection, executorOf, query } from './connection.js';
 import { checkOptions, isoTime } from './options.js';
+import type { Time } from './temporal.js';
 
 export interface PauseOptions {
   /** Shown with the queue's status. */
   reason?: string | undefined;
   /** When the queue resumes automatically. The default is never. */
-  until?: Date | undefined;
+  until?: Time | undefined;
 }
 
 export interface MetricsOptions {

@@ -8,6 +8,7 @@ import { UNSTORABLE } from './json.js';
 import { checkOptions, toSql } from './options.js';
 import type { TryReport } from './protocol.js';
 import type { StepOptions, StepWaitOptions } from './step-methods.js';
+import { isTemporalDuration } from './temporal.js';
 
 const LONGEST_WAIT = 36500 * 86400;
 const MAX_ATTEMPTS = 32767;
@@ -44,6 +45,7 @@ export function timeoutOf(method: string, options: StepWaitOptions, ...others: s
 
 /** A time in the past is now, and an endless wait gets the longest timeout. */
 export function lengthOf(label: string, duration: Duration): number {
+  if (isTemporalDuration(duration) && duration.sign < 0) return 0;
   return seconds(label, typeof duration === 'number' ? Math.min(Math.max(duration, 0), LONGEST_WAIT) : duration);
 }
 

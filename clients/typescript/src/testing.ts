@@ -11,7 +11,7 @@ import type { Context } from './context.js';
 import { Definition, type Job } from './job.js';
 import { parse, stringify } from './json.js';
 import { outcomeOf } from './outcome.js';
-import { decodeResult, encodeResult } from './payload.js';
+import { decodeResult, encodeResult, requireResult } from './payload.js';
 import { progressFrame } from './progress.js';
 import { KIND_HEADER } from './protocol.js';
 import { StepLog } from './step-log.js';
@@ -76,6 +76,7 @@ export async function run<Payload>(
     ...(supplied ? {} : { wait: reject, waitAny: reject, start: reject, call: reject }),
     ...overrides,
     complete: async (...args) => {
+      if (defaults.keepResult) requireResult(kind, args[1]);
       await overrides.complete?.(...args);
       isCompleted = true;
     },

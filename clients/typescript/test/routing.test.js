@@ -90,21 +90,3 @@ test('a schedule has the keys of its job', async () => {
   const keys = await rows("SELECT unique_key, group_key FROM vtq.find('cron') ORDER BY msg_id");
   assert.deepEqual(keys.map(Object.values), [['u', null], [null, 'g'], [null, 'g']]);
 });
-
-test('a call for all jobs warns unless it selects one of several queues', async () => {
-  const warned = [];
-  const logger = { debug: nothing, info: nothing, error: nothing, warn: ({ operation }) => warned.push(operation) };
-  const app = new App({ databaseUrl, logger });
-  const job = app.job('wipe', { queue: ['first', 'second'] }, nothing);
-  const callAll = async (selected) => {
-    await selected.deadLetters(pool);
-    await selected.retryDeadLetters(pool);
-    await selected.purgeDeadLetters(pool);
-    return selected.cancelAll(pool, { tenant: 7 });
-  };
-  await app.migrate();
-  for (const queue of ['first', 'second']) await job.inQueue(queue).enqueue(pool, { tenant: 7 });
-
-  assert.deepEqual([await callAll(job.inQueue('second')), await job.purgeDeadLetters(pool, ['1']), warned], [1, 0, []]);
-  assert.deepEqual([await callAll(job), warned], [1, ['deadLetters', 'retryDeadLetters', 'purgeDeadLetters', 'cancelAll']]);
-});

@@ -137,7 +137,7 @@ test('a key function that returns undefined means no key', async () => {
   assert.deepEqual(await enqueued(pool, job), [{}, {}, {}, { key: 'a', n: 2 }, {}]);
 });
 
-test('a key function that misspells a property fails, and one that puts a missing property into its key warns', async () => {
+test('a key function fails if it misspells a property, or puts a missing value or an object into its key', async () => {
   const { app, warnings } = newApp();
   const job = app.job('job', { queue: 'misspelled' }, nothing);
   await app.migrate();
@@ -147,11 +147,13 @@ test('a key function that misspells a property fails, and one that puts a missin
   for (const key of [(u) => u.emial, (u) => `welcome/${u.mail}`, (u) => u.user_id, (u) => u.team.nane]) {
     await assert.rejects(send(key), /^TypeError: the uniqueKey of job 'job' reads the property '\w+', which the payload lacks: write '(email|userId|name)'/);
   }
-  for (const key of [(u) => u.token, (u) => u.userIds, (u) => u.line2, (u) => ('mail' in u ? u.mail : undefined), () => 'undefined']) await send(key);
-  assert.deepEqual(warnings, []);
-  await send((u) => `welcome/${u.token}`);
+  for (const key of [(u) => u.token, (u) => u.userIds, (u) => u.line2, (u) => ('mail' in u ? u.mail : undefined)]) await send(key);
+  await assert.rejects(send((u) => `welcome/${u.token}`), /contains "undefined", so it may equal the keys of other jobs: the payload lacks the property 'token'/);
+  await assert.rejects(send((u) => `welcome/${u.team}`), /contains "\[object Object\]"/);
+  await assert.rejects(job.enqueue(pool, { id: undefined }, { groupKey: ({ id }) => `user/${id}` }), /the groupKey of job 'job' contains "undefined"/);
+  for (const text of ['x is undefined', '[object Object]']) await job.enqueue(pool, { text }, { uniqueKey: (error) => error.text });
 
-  assert.deepEqual(warnings.map(({ event, property }) => [event, property]), [['key_property_missing', 'token']]);
+  assert.deepEqual(warnings, []);
   assert.equal((await enqueued(pool, job)).length, 6);
 });
 

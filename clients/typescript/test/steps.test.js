@@ -157,7 +157,7 @@ test('a suspension takes effect even if it is caught, and is no failure', async 
 test('a suspension lets concurrent steps finish, and leaves no unhandled rejection', async () => {
   const handlers = [
     (ctx) => Promise.all([ctx.wait('a'), ctx.wait('b'), ctx.step('slow', () => sleep(100))]),
-    (ctx) => Promise.race([ctx.wait('a'), ctx.sleep('b', '1h'), ctx.step('slow', () => sleep(100)).then(() => ctx.wait('c'))]),
+    (ctx) => Promise.race([ctx.wait('a'), ctx.wait('b'), ctx.step('slow', () => sleep(100)).then(() => ctx.wait('c'))]),
     async (ctx) => {
       for (const step of [ctx.wait('a'), ctx.wait('b'), ctx.step('slow', () => sleep(100))]) await step;
     },
@@ -548,13 +548,13 @@ test('doubtful handlers get warnings, and late children are cancelled', async ()
     await ctx.call('late', [child.prepare(ctx.readCt)], { timeout: 0, onTimeout: 'cancel' }).catch(() => {});
     if (ctx.readCt === 2) throw new Defer(0);
     await ctx.step('poll', flaky(calls, 'poll', 1));
-    await Promise.race([ctx.wait('approved'), ctx.sleep('nap', 60)]);
+    await ctx.wait('approved');
   }, { define, hooks: { logger: stepLogger(events) } });
 
   await whileWorking(app, 1, () => until(async () => (await stepsOf('doubtful', msgId)).includes('approved open')));
 
   assert.deepEqual(await rows('SELECT msg_id::text FROM vtq.doubtful'), [{ msg_id: msgId }]);
-  assert.deepEqual(events, ['step_children_changed late', 'step_failure_replayed poll', 'step_failure_replaced poll', 'step_sleep_beside_wait nap']);
+  assert.deepEqual(events, ['step_children_changed late', 'step_failure_replayed poll', 'step_failure_replaced poll']);
 });
 
 test('results over the limit cannot be read, but their error can be logged', async () => {
@@ -600,4 +600,43 @@ test('a concurrent saga refunds after another has failed the job', async () => {
   await assert.rejects(run(job, null), StepFailed);
 
   assert.deepEqual(calls, ['hotel', 'flight']);
+});
+
+test('each call gets its own outcome, or the parent fails', async () => {
+  const define = (app) =>
+    app.job('render', { queue: 'paired' }, (name) => {
+      if (name === 'x') throw new PermanentError('no invoice');
+      return /\d/.test(name) ? undefined : name.toUpperCase();
+    });
+  const handler = async (ctx, lists, render) => {
+    const names = [...lists[Math.min(ctx.readCt, lists.length) - 1]];
+    const results = await ctx.call('render', names.map((name) => render.prepare(name))).catch((error) => {
+      if (!(error instanceof ChildFailed)) throw error;
+      return error.results.map((result, place) => (error.failures.some(({ index }) => index === place) ? '!' : result));
+    });
+    await ctx.sleep('pause', '1ms');
+    return results.map((result) => result ?? '-').join('');
+  };
+  const cases = { 'abca caab': 'CAAB', 'axb xba bax': 'BA!', 'ab yz': 'AB', '123 234': '---', 'abc bcd': 'InvalidStep' };
+  const payloads = Object.keys(cases).map((lists) => lists.split(' '));
+  const { job, finish } = await setUp('paired', handler, { define, payloads, hooks: { logger: stepLogger([]) } });
+
+  await finish(4);
+
+  const results = payloads.map((_, place) => job.result(pool, String(place + 1), { timeout: 0 }).catch((error) => error.errorClass));
+  assert.deepEqual(await Promise.all(results), Object.values(cases));
+});
+
+test('a sleep beside a wait is rejected by a worker and in a test', async () => {
+  const race = (ctx, isSleepFirst) => {
+    const steps = [() => ctx.wait('approved'), () => ctx.sleep('deadline', '1h')];
+    return Promise.race((isSleepFirst ? steps.toReversed() : steps).map((step) => step()));
+  };
+  const { job, errors, finish } = await setUp('raced', race, { payloads: [true, false] });
+  const problem = /^InvalidStep: step "deadline" sleeps while step "approved" waits/;
+
+  await finish();
+
+  assert.deepEqual(errors.map((error) => problem.test(String(error))), [true, true]);
+  for (const isSleepFirst of [true, false]) await assert.rejects(run(job, isSleepFirst, fakeSteps().delivery()), problem);
 });

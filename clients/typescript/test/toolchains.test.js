@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import { cp, mkdir, mkdtemp, readdir, realpath, rm, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
@@ -128,11 +128,15 @@ test('the worker command skips a file in the PATH that is not executable', async
   await assert.rejects(node(START, { VTQ_BINARY: 'vtq', PATH: [shadow, directory].join(delimiter) }), /the packaged program/);
 });
 
-// npm would prefer a command of the main package. A script there would need an interpreter, and Node.js changes signals.
-test('the command vtq is the program itself', async () => {
-  const packaged = join(cwd, `node_modules/vtq-postgres-${process.platform}-${process.arch}/bin/vtq`);
+test('the command vtq runs the program, or names the missing package', async () => {
+  const [own, project] = [join(cwd, 'node_modules/.bin/vtq'), join(cwd, '../without-program')];
+  await cp(join(cwd, 'node_modules/vtq-postgres'), join(project, 'node_modules/vtq-postgres'), { recursive: true });
+  await mkdir(join(project, 'bin'));
+  await symlink(join(project, 'node_modules/vtq-postgres/dist/vtq.js'), join(project, 'bin/vtq'));
+  const env = { PATH: join(project, 'bin') };
 
-  assert.equal(await realpath(join(cwd, 'node_modules/.bin/vtq')), await realpath(packaged));
+  await assert.rejects(command(process.execPath, [own, 'queues'], { env }), /the packaged program/);
+  await assert.rejects(command(process.execPath, [join(project, 'bin/vtq')], { env }), /install the package vtq-postgres-\w+-\w+/);
 });
 
 test('on a platform without a package, the error names WSL', async () => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::dial::Dialer;
 use super::params::{self, Params};
 use super::passfile;
-use super::settings::{Address, Keepalives, Settings};
+use super::settings::{Keepalives, Settings};
 use crate::error::Result;
 
 /// The log target. Log filters depend on it, so it does not follow the module path.
@@ -118,20 +118,6 @@ impl Options {
         }
         self.warn_of_ignored();
         Ok(Dialer::new(settings))
-    }
-
-    /// Returns the `sslmode` that [`with_env`](Self::with_env) would select, if it is stricter than the current one.
-    #[doc(hidden)]
-    pub fn ignored_sslmode(&self) -> Option<&'static str> {
-        let is_about_mode = |name: &str| ["PGSSLMODE", "PGREQUIRESSL"].contains(&name);
-        let environment = params::env::read(|name| std::env::var(name).ok().filter(|_| is_about_mode(name)));
-        let mut filled = self.clone();
-        params::service::add(&mut filled.params).ok()?;
-        filled.params.fill_from(environment.ok()?);
-        let (current, wanted) = (self.settings().ok()?, filled.settings().ok()?.tls.mode);
-        // A Unix socket never uses TLS.
-        let uses_tcp = current.targets.iter().any(|target| matches!(target.address, Address::Tcp { .. }));
-        (uses_tcp && wanted > current.tls.mode).then(|| wanted.name())
     }
 
     /// Logs the ignored parameters of the connection string, once per process.

@@ -10,6 +10,7 @@ struct Resize {
 
 impl Job for Resize {
     const QUEUE: &'static str = "photos";
+    const KIND: Option<&'static str> = Some("resize");
     type State = ();
 
     async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
@@ -24,6 +25,7 @@ struct AlbumReady {
 
 impl Job for AlbumReady {
     const QUEUE: &'static str = "mails";
+    const KIND: Option<&'static str> = Some("album_ready");
     type State = ();
 
     async fn run(self, (): &(), context: Context) -> Result<(), Failure> {

@@ -13,6 +13,7 @@ struct Order {
 
 impl Job for Order {
     const QUEUE: &'static str = "orders";
+    const KIND: Option<&'static str> = None;
     /// The number of orders handled.
     type State = AtomicUsize;
 

@@ -13,20 +13,19 @@ impl Vtq {
     /// lacks, or everything if there is no URL.
     ///
     /// # Errors
-    /// As [`ConnectOptions::from_url`], [`ConnectOptions::with_env`] and [`ConnectOptions::connect`].
+    /// As [`ConnectOptions::from_url`] and [`ConnectOptions::connect`].
     pub async fn connect_from_env() -> Result<Self> {
         let options = match env::var("DATABASE_URL") {
             Ok(url) if !url.trim().is_empty() => ConnectOptions::from_url(&url)?,
-            Ok(_) | Err(VarError::NotPresent) => ConnectOptions::default(),
+            Ok(_) | Err(VarError::NotPresent) => ConnectOptions::from_env()?,
             Err(VarError::NotUnicode(_)) => return Err(Error::config("DATABASE_URL is not valid UTF-8")),
         };
-        options.with_env()?.connect().await
+        options.connect().await
     }
 
     /// Connects to the database at `url`, and checks that it responds.
     ///
-    /// It ignores libpq's environment variables, and logs a warning if `PGSSLMODE` is stricter than its connection. To
-    /// apply them, use [`connect_from_env`](Self::connect_from_env) or [`ConnectOptions::with_env`].
+    /// libpq's variables, such as `PGPASSWORD` and `PGSSLMODE`, supply what the URL lacks.
     ///
     /// # Errors
     /// As [`ConnectOptions::from_url`] and [`ConnectOptions::connect`].

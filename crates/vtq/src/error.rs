@@ -30,7 +30,7 @@ pub struct Error(Box<Inner>);
 pub enum ErrorKind {
     /// An argument is invalid. The error message names the argument, the value and the rule.
     InvalidArgument,
-    /// The payload cannot be stored: it is not JSON, is too large, or contains a NUL character or an out-of-range number.
+    /// The payload cannot be stored: it is not JSON, is too large, or contains NUL, NaN or an out-of-range number.
     InvalidPayload,
     /// The connection options are invalid. A retry cannot succeed.
     InvalidConfig,
@@ -76,7 +76,6 @@ pub(crate) struct Fields<'a> {
     pub(crate) constraint: Option<&'a str>,
 }
 
-#[derive(Debug)]
 struct Inner {
     kind: ErrorKind,
     message: String,
@@ -86,6 +85,8 @@ struct Inner {
     reported_index: Option<usize>,
     queues: Vec<String>,
     condition: Option<String>,
+    /// It may quote a payload.
+    job_message: Option<String>,
     shard: Option<usize>,
     retryable: bool,
     closed: bool,
@@ -152,6 +153,13 @@ impl Error {
     /// | `one_shard_required` | `Refused` | The call needs a handle to a single shard. |
     pub fn condition(&self) -> Option<&str> {
         self.0.condition.as_deref()
+    }
+
+    /// Returns the message of a dead job's last error, if the call has asked for that job's result.
+    ///
+    /// It may quote the payload, so `Display` and `Debug` show only the error's class and code.
+    pub fn job_message(&self) -> Option<&str> {
+        self.0.job_message.as_deref()
     }
 
     /// Returns the number of the shard that the error message names as the failed one.
@@ -223,6 +231,7 @@ impl Error {
             code: self.0.code.clone(),
             queues: self.0.queues.clone(),
             condition: self.0.condition.clone(),
+            job_message: self.0.job_message.clone(),
             source: None,
             ..*self.0
         }))
@@ -243,6 +252,7 @@ impl Error {
             reported_index: None,
             queues: Vec::new(),
             condition: None,
+            job_message: None,
             shard: None,
             retryable: matches!(kind, ErrorKind::Unavailable | ErrorKind::Timeout),
             closed: false,
@@ -374,6 +384,12 @@ impl Error {
     /// Sets the queues that the error concerns.
     pub(crate) fn with_queues(mut self, queues: Vec<String>) -> Self {
         self.0.queues = queues;
+        self
+    }
+
+    /// Sets what [`job_message`](Self::job_message) returns.
+    pub(crate) fn with_job_message(mut self, message: Option<String>) -> Self {
+        self.0.job_message = message;
         self
     }
 

@@ -176,8 +176,6 @@ catalog! {
             "the step was dropped while it ran, and the handler has continued. A later delivery runs it again: put the timeout inside its function";
         STEP_NUL_REPLACED: "step_nul_replaced", Warn, [step],
             "the step has returned text with NUL, which is saved as U+FFFD. To keep it, split or encode the text inside the function";
-        STEP_SLEEP_BESIDE_WAIT: "step_sleep_beside_wait", Warn, [step],
-            "the step is a sleep beside a wait, and only one of them begins at a time. Use the timeout of wait or wait_any instead";
     }
     "The database" {
         DATABASE_LOST: "database_lost", Warn, [part, error],
@@ -191,8 +189,6 @@ catalog! {
         LISTENER_DEAF: "listener_deaf", Warn, [reason, error],
             { "not receiving notifications; polling instead" [": {reason}"] };
         LISTENER_HEARS: "listener_hears", Info, [], "receiving notifications again";
-        SSLMODE_IGNORED: "sslmode_ignored", Warn, [sslmode],
-            "the connection ignores a stricter `PGSSLMODE`. In Rust, use `Vtq::connect_from_env`, or set `sslmode` in the URL";
         PRIVILEGE_MISSING: "privilege_missing", Warn, [hint], "a call has left out a part that its role may not do";
         FIGURES_REFUSED: "figures_refused", Warn, [error],
             { "cannot record this worker's statistics" [": {error}{hint}"] };
@@ -212,8 +208,6 @@ catalog! {
         STATEMENT_FAILED: "statement_failed", Warn, [queue, error],
             { "an optional statement" [" for queue {queue}"] " has failed, and the worker continues without it" [": {error}"] };
         SEARCH_FAILED: "search_failed", Warn, [error], "cannot list the queues that match the patterns";
-        OPTIONS_CONFLICT: "options_conflict", Warn, [queue, option],
-            "two job types of a queue have set different values for an option";
         MAINTENANCE_REFUSED: "maintenance_refused", Warn, [queue, error],
             { "maintenance" [" of queue {queue}"] " failed, so retention may not be applied" [": {error}{hint}"] };
         SCHEDULE_FIRED: "schedule_fired", Debug, [schedule, tick, msg_id, id],
@@ -277,10 +271,6 @@ catalog! {
             "a SQLAlchemy session has closed without a commit, and jobs were its only writes";
         UNIQUE_KEY_SHARED: "unique_key_shared", Warn, [queue, kind, msg_id, other_kind, outcome],
             "a sender has met the unique key of another kind of job";
-        FIRST_QUEUE_ONLY: "first_queue_only", Warn, [queue, kind, operation],
-            "a call for all matching jobs covers only the first of their queues";
-        KEY_PROPERTY_MISSING: "key_property_missing", Warn, [kind, option, property],
-            "a TypeScript key function has put a property that the payload lacks into its key";
         GENERATOR_HANDLER: "generator_handler", Warn, [kind],
             "a TypeScript handler is a generator, which only middleware can run";
         RESULT_INVALID: "result_invalid", Warn, [queue, kind, msg_id, reason],

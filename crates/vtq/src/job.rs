@@ -9,7 +9,9 @@ mod declared;
 mod keys;
 pub(crate) mod kindless;
 pub(crate) mod messages;
+mod published;
 mod register;
+mod sample;
 #[cfg(any(feature = "sqlx-0_8", feature = "sqlx-0_9"))]
 mod sqlx;
 
@@ -79,14 +81,15 @@ pub trait Job: Serialize + DeserializeOwned + Send + Sync + 'static {
     const QUEUE: &'static str;
 
     /// The job kind, which distinguishes the job types of one queue. It is sent in the header
-    /// [`KIND_HEADER`](crate::KIND_HEADER). Default: none. Give every type of a shared queue a kind.
+    /// [`KIND_HEADER`](crate::KIND_HEADER). Use `None` only for a type whose messages must have no
+    /// kind, such as those for a worker that knows none.
     ///
     /// A message without a kind runs as the job type without a kind. If this process has used no such type for the queue,
-    /// the message runs as the worker's only type for it, with a warning.
+    /// the message runs as the worker's only type for it, with a warning, unless another live worker has a different type.
     ///
     /// A worker defers any other message that it has no job type for, because a newer worker may have one. After about an
     /// hour, each attempt fails with the class `UnknownKind`.
-    const KIND: Option<&'static str> = None;
+    const KIND: Option<&'static str>;
 
     /// The state that all jobs of this type share, such as connections, clients or settings. Use `()` if there is none.
     type State: Send + Sync + 'static;
@@ -112,8 +115,9 @@ pub trait Job: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Returns the keys of this job. A call's keys override them.
     ///
     /// A [child job](Context::start) cannot have a unique key, and a [follow-up](crate::batch::FollowUp) cannot have any.
+    /// A [subscription](crate::topic::Subscription::job) rejects a type that implements this method.
     fn job_keys(&self) -> JobKeys {
-        JobKeys::new()
+        JobKeys::undeclared()
     }
 
     /// Processes the job.

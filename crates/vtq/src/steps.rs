@@ -174,8 +174,10 @@ impl Context {
     /// Runs jobs as children, and returns their [results](Self::set_result) in order. The job is suspended until then, for
     /// up to 7 days. This is [`start`](Self::start) followed by [`wait`](Self::wait).
     ///
+    /// If a later delivery lists the same jobs in another order, each result is in the place of its job.
+    ///
     /// # Errors
-    /// As those methods.
+    /// As those methods. A permanent failure if a later delivery lists other jobs, so that some would get another's result.
     pub async fn call<J: Job, T: DeserializeOwned>(&self, name: &str, jobs: &[J]) -> Result<Vec<T>, Failure> {
         self.call_with(name, jobs, &CallOptions::new()).await
     }
@@ -207,11 +209,14 @@ impl Context {
     }
 }
 
-/// Identifies a list of children by their kind and payloads. Returns `None` for an empty list.
+/// Identifies each child by its queue, kind and payload. Returns `None` for an empty list.
 fn digest<J: Job>(jobs: &[J]) -> Option<String> {
+    let hash = |job: &J| {
+        let mut call = serde_json::to_value((J::QUEUE, J::KIND, job)).ok()?;
+        // The order of a `HashMap` differs in each delivery.
+        call.sort_all_objects();
+        Some(format!("{:x}", u64::from_be_bytes(*Sha256::digest(call.to_string()).first_chunk()?)))
+    };
     jobs.first()?;
-    let mut list = serde_json::to_value((J::QUEUE, J::KIND, jobs)).ok()?;
-    // The order of a `HashMap` differs in each delivery.
-    list.sort_all_objects();
-    Some(u64::from_be_bytes(*Sha256::digest(list.to_string()).first_chunk()?).to_string())
+    Some(jobs.iter().map(hash).collect::<Option<Vec<_>>>()?.join(" "))
 }

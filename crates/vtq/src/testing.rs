@@ -13,6 +13,7 @@
 //!
 //! impl Job for Charge {
 //!     const QUEUE: &'static str = "charges";
+//!     const KIND: Option<&'static str> = Some("charge");
 //!     type State = ();
 //!
 //!     async fn run(self, _: &(), context: Context) -> Result<(), Failure> {
@@ -45,6 +46,7 @@
 //! struct Receipt { order: i64 }
 //! # impl Job for Receipt {
 //! #     const QUEUE: &'static str = "receipts";
+//! #     const KIND: Option<&'static str> = Some("receipt");
 //! #     type State = ();
 //! #     async fn run(self, _: &(), _: Context) -> Result<(), Failure> { Ok(()) }
 //! # }

@@ -60,7 +60,7 @@ impl Subscription {
     /// Creates a subscription that runs each published message as a job of this type.
     ///
     /// It has the attempts, the backoff, the timeout and the priority that the type [declares](Job::send_defaults).
-    /// [`Vtq::subscribe`] rejects any other default. The keys come from the publisher, and not from [`Job::job_keys`].
+    /// [`Vtq::subscribe`] rejects any other default, and a type that implements [`Job::job_keys`].
     pub fn job<J: Job>(pattern: impl Into<String>) -> Self {
         let subscription = Self { kind: J::KIND.map(str::to_owned), ..Self::new(J::QUEUE, pattern) };
         match Sender::Subscription.options::<J>(None) {

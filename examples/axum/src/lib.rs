@@ -28,7 +28,7 @@ impl Shop {
     pub async fn open(url: &str) -> anyhow::Result<Self> {
         // Both take what the URL lacks from libpq's variables, such as PGPASSWORD and PGSSLMODE.
         let pool = PgPool::connect(url).await?;
-        let vtq = ConnectOptions::from_url(url)?.with_env()?.connect().await?;
+        let vtq = ConnectOptions::from_url(url)?.connect().await?;
         sqlx::raw_sql(include_str!("schema.sql")).execute(&pool).await?;
         vtq.migrate().await?;
         vtq.create::<Fulfil>().await?;

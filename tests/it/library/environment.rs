@@ -1,4 +1,4 @@
-//! Which of libpq's environment variables each way to connect applies.
+//! Each way to connect applies libpq's environment variables.
 
 use std::env;
 use std::process::Command;
@@ -8,7 +8,7 @@ use vtq_tests::TestDb;
 
 /// Tells a process of this test binary how to connect.
 const WAY: &str = "VTQ_TEST_CONNECT";
-const TEST: &str = "library::environment::only_connect_from_env_applies_pgsslmode_and_connect_warns";
+const TEST: &str = "library::environment::every_constructor_fills_its_url_from_the_environment";
 
 /// Returns what a process with these variables prints and logs when it connects twice.
 fn connect(way: &str, variables: &[(&str, &str)]) -> String {
@@ -18,7 +18,7 @@ fn connect(way: &str, variables: &[(&str, &str)]) -> String {
 }
 
 #[tokio::test]
-async fn only_connect_from_env_applies_pgsslmode_and_connect_warns() {
+async fn every_constructor_fills_its_url_from_the_environment() {
     if let Ok(way) = env::var(WAY) {
         tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr).init();
         for _ in 0..2 {
@@ -49,10 +49,6 @@ async fn only_connect_from_env_applies_pgsslmode_and_connect_warns() {
     assert_eq!(connect("env", &[("DATABASE_URL", url), strict]), "Tls\nTls\n");
     assert_eq!(connect(url, &[("PGSSLMODE", "disable")]), connected);
     assert_eq!(connect(&format!("{url}{separator}sslmode=disable"), &[strict]), connected);
-    let ignored = connect(url, &[strict]);
-    let (warning, rest) = ignored.split_once('\n').unwrap();
-    assert!(
-        warning.ends_with(r#"event="sslmode_ignored" sslmode="require""#) && rest == connected,
-        "{ignored}"
-    );
+    assert_eq!(connect(url, &[strict]), "Tls\nTls\n");
+    assert_eq!(connect("application_name=shop", &libpq), connected);
 }

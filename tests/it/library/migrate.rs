@@ -169,6 +169,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (24, "record_key_kinds"),
             (25, "add_holds"),
             (26, "record_idempotent_sends"),
+            (27, "record_worker_kinds"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -261,6 +262,7 @@ async fn second_migration_changes_nothing() {
         "record_key_kinds",
         "add_holds",
         "record_idempotent_sends",
+        "record_worker_kinds",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

@@ -95,13 +95,12 @@ fn features(selection: &str) -> HashSet<String> {
 
 /// Cargo gives every crate of a program the union of the features that any of them enables.
 #[test]
-fn libraries_without_default_features_change_no_shared_dependency() {
+fn libraries_change_no_shared_dependency() {
     let optional = "--features vtq/sqlx-0_8,vtq/sqlx-0_9,vtq/opentelemetry-0_33";
-    let enabled =
-        features(&format!("-p vtq -p vtq-web -p vtq-connect -p vtq-dev --no-default-features {optional}"));
+    let enabled = features(&format!("-p vtq -p vtq-web -p vtq-connect -p vtq-dev {optional}"));
 
     for (name, allowed) in [
-        ("serde_json/", &["alloc", "default", "raw_value", "std"][..]),
+        ("serde_json/", &["alloc", "default", "float_roundtrip", "raw_value", "std"][..]),
         ("rustls/", &["std"]),
         ("sqlx/", &["postgres", "sqlx-postgres"]),
     ] {
@@ -120,12 +119,8 @@ fn libraries_without_default_features_change_no_shared_dependency() {
 }
 
 #[test]
-fn default_features_are_those_of_release_0_2() {
-    for library in ["vtq", "vtq-web"] {
-        let enabled = features(&format!("-p {library}"));
+fn only_the_program_has_p521() {
+    let has_p521 = |selection| features(selection).contains("p521/ecdsa");
 
-        for feature in ["serde_json/arbitrary_precision", "rustls/ring", "rustls/tls12", "rustls/logging"] {
-            assert!(enabled.contains(feature), "{library} lacks {feature}");
-        }
-    }
+    assert!(has_p521("-p vtq-cli") && !has_p521("-p vtq --features ring"));
 }

@@ -84,8 +84,12 @@ async fn web_ui_shows_one_queue_and_names_the_shard_that_is_not_counted() {
     }
 
     let no_server = tempfile::tempdir().unwrap();
-    let away =
-        ConnectOptions::default().param("host", no_server.path().to_str().unwrap()).unwrap().lazy().unwrap();
+    let away = ConnectOptions::from_env()
+        .unwrap()
+        .param("host", no_server.path().to_str().unwrap())
+        .unwrap()
+        .lazy()
+        .unwrap();
     let text = page(&Vtq::sharded([shards.vtq.shards()[0].clone(), away]).unwrap(), "/").await;
     assert!(text.contains("Shard 1: the database is unavailable"), "{text}");
 }
@@ -94,7 +98,8 @@ async fn web_ui_shows_one_queue_and_names_the_shard_that_is_not_counted() {
 async fn doctor_reports_an_unavailable_shard_until_its_url_is_corrected() {
     let shards = Shards::joined(2).await;
     let no_server = tempfile::tempdir().unwrap();
-    let options = ConnectOptions::default().param("host", no_server.path().to_str().unwrap()).unwrap();
+    let options =
+        ConnectOptions::from_env().unwrap().param("host", no_server.path().to_str().unwrap()).unwrap();
     let wrong = Vtq::sharded([shards.vtq.shards()[0].clone(), options.lazy().unwrap()]).unwrap();
     let is_reported =
         async |vtq: &Vtq| vtq.doctor(&[]).await.unwrap().iter().any(|one| one.code == "shard.unavailable");

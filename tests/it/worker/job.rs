@@ -23,6 +23,7 @@ struct Shop {
 
 impl Job for Charge {
     const QUEUE: &'static str = "charges";
+    const KIND: Option<&'static str> = None;
     type State = Shop;
 
     fn options() -> QueueOptions {
@@ -49,6 +50,7 @@ struct Refund(i64);
 
 impl Job for Refund {
     const QUEUE: &'static str = "refunds";
+    const KIND: Option<&'static str> = None;
     type State = Shop;
 
     async fn run(self, shop: &Shop, context: Context) -> Result<(), Failure> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use vtq::batch::{Batch, FollowUp};
@@ -49,6 +50,24 @@ impl Job for Export {
             keys = keys.group(format!("customer/{customer}"));
         }
         keys
+    }
+
+    async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+/// An `Export` that declares no keys.
+#[derive(Serialize, Deserialize)]
+struct Keyless {}
+
+impl Job for Keyless {
+    const QUEUE: &'static str = Export::QUEUE;
+    const KIND: Option<&'static str> = Export::KIND;
+    type State = ();
+
+    fn send_defaults() -> SendOptions {
+        Export::send_defaults()
     }
 
     async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
@@ -140,7 +159,7 @@ async fn follow_ups_subscriptions_and_jobs_without_keys_get_the_options() {
 
     f.vtq.enqueue(&Export::default()).await.unwrap();
     f.vtq.fan_out::<Export>(&[], &batch).await.unwrap();
-    f.vtq.subscribe(&Subscription::job::<Export>("order.*").priority(0)).await.unwrap();
+    f.vtq.subscribe(&Subscription::job::<Keyless>("order.*").priority(0)).await.unwrap();
     f.vtq.publish("order.paid", &json!({})).await.unwrap();
 
     let changes = [json!({}), json!({"attempts": 3}), json!({"priority": 0})];
@@ -275,4 +294,97 @@ async fn default_that_a_sender_cannot_apply_is_rejected_by_name() {
     for (error, problem) in errors.iter().zip(problems) {
         assert!(error.kind() == ErrorKind::InvalidArgument && error.to_string().contains(problem), "{error}");
     }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Keyed<T>(T);
+
+impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Job for Keyed<T> {
+    const QUEUE: &'static str = "exports";
+    const KIND: Option<&'static str> = Some("keyed");
+    type State = ();
+
+    fn job_keys(&self) -> JobKeys {
+        JobKeys::new().exclusive("account/7")
+    }
+
+    async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn subscription_rejects_a_type_with_keys() {
+    #[derive(Serialize, Deserialize)]
+    enum Event {
+        Paid {
+            by: String,
+            from: std::net::IpAddr,
+            cents: (std::num::NonZeroU32, f64),
+            items: Vec<Event>,
+            extra: Value,
+        },
+    }
+    let f = fixture().await;
+
+    for subscription in [Subscription::job::<Export>("order.*"), Subscription::job::<Keyed<Event>>("order.*")]
+    {
+        let error = f.vtq.subscribe(&subscription).await.unwrap_err();
+
+        assert!(error.to_string().contains("declares job_keys"), "{error}");
+    }
+    assert_eq!(f.vtq.subscriptions(None).await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn published_job_never_runs_without_the_keys_that_only_its_worker_can_detect() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Event {
+        Paid,
+    }
+    let f = fixture().await;
+    f.vtq.subscribe(&Subscription::job::<Keyed<Event>>("order.*")).await.unwrap();
+    f.vtq.publish("order.paid", &Event::Paid).await.unwrap();
+    f.vtq.enqueue(&Keyed(Event::Paid)).await.unwrap();
+
+    let worker = vtq::Worker::builder(&f.vtq).job::<Keyed<Event>>(()).once().build().unwrap();
+    let summary = worker.run(std::future::pending()).await.unwrap();
+
+    assert_eq!((summary.done, summary.dead), (1, 1));
+    assert!(
+        f.text("SELECT error_message FROM vtq.exports_attempts WHERE msg_id = 1").await.contains("job_keys")
+    );
+}
+
+#[derive(Serialize, Deserialize)]
+struct Limited<const ATTEMPTS: u16, const LEASE: u64>;
+
+impl<const ATTEMPTS: u16, const LEASE: u64> Job for Limited<ATTEMPTS, LEASE> {
+    const QUEUE: &'static str = "shared_options";
+    const KIND: Option<&'static str> = Some("limited");
+    type State = ();
+
+    fn options() -> QueueOptions {
+        QueueOptions::new().max_attempts(ATTEMPTS).visibility_timeout(Duration::from_secs(LEASE))
+    }
+
+    async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn type_that_contradicts_the_options_of_another_is_rejected_before_it_writes() {
+    let (f, other_database) = (fixture().await, fixture().await);
+    f.vtq.create::<Limited<3, 9>>().await.unwrap();
+
+    let error = f.vtq.create::<Limited<8, 9>>().await.unwrap_err().to_string();
+
+    for part in ["Limited<8, 9>` declares max_attempts 8", "Limited<3, 9>` declares 3", "`send_defaults`"] {
+        assert!(error.contains(part), "{error}");
+    }
+    assert_eq!(f.vtq.queue("shared_options").unwrap().options().await.unwrap()["max_attempts"], 3);
+    f.vtq.create::<Limited<3, 9>>().await.unwrap();
+    other_database.vtq.create::<Limited<8, 9>>().await.unwrap();
 }

@@ -5,11 +5,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use vtq::worker::json as typed;
-use vtq::worker::{Stopped, WorkerBuilder};
+use vtq::worker::{Capsule, Stopped, WorkerBuilder};
 use vtq::{Context, Failure, Job, QueueOptions, testing};
 
 use super::Fixture;
@@ -104,6 +105,7 @@ struct Report {
 
 impl Job for Report {
     const QUEUE: &'static str = "reports";
+    const KIND: Option<&'static str> = None;
     type State = ();
 
     async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
@@ -152,4 +154,64 @@ async fn adjacently_tagged_enum_with_integer_keys_survives_jsonb() {
     assert!(result_of(&f, id).await.is_object());
     assert_eq!(f.queue.results(&[id]).await.unwrap()[0].value::<Change>().unwrap(), change);
     worker.stop().await;
+}
+
+#[derive(Serialize, Deserialize)]
+struct Service<const CLOSES: bool> {}
+
+impl<const CLOSES: bool> Job for Service<CLOSES> {
+    const QUEUE: &'static str = "users";
+    const KIND: Option<&'static str> = Some(if CLOSES { "close_account" } else { "welcome" });
+    type State = ();
+
+    async fn run(self, (): &(), context: Context) -> Result<(), Failure> {
+        if !CLOSES {
+            context.until_cancelled().await;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn message_without_a_kind_is_deferred_while_another_live_worker_has_a_different_kind() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    f.vtq.create::<Service<true>>().await.unwrap();
+    let send = async || f.vtq.queue("users").unwrap().send(&json!({})).await.unwrap();
+    let closed = async || run_once(&f, |builder| builder.job::<Service<true>>(())).await.done;
+    send().await;
+    let welcomes = f.start_custom(|builder| {
+        builder.capsule(Capsule::job::<Service<false>>(()).concurrency(1)).drain_timeout(Duration::ZERO)
+    });
+    let busy = "SELECT count(*) FROM vtq.users WHERE read_ct = 1";
+    super::until("the first worker is busy", async || f.number(busy).await == 1).await;
+    send().await;
+
+    assert_eq!(closed().await, 0);
+    assert_eq!(f.number("SELECT count(*) FROM vtq.users_attempts WHERE outcome <> 'deferred'").await, 0);
+
+    welcomes.stop().await;
+    f.client.batch_execute("DELETE FROM vtq.users").await.unwrap();
+    send().await;
+    assert_eq!(closed().await, 1);
+}
+
+#[tokio::test]
+async fn only_live_workers_with_a_different_kind_for_the_queue_count() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    let insert = "INSERT INTO vtq._worker (worker_id, host, pid, version, queues, kinds, heartbeat_at)
+        VALUES ('other', 'h', 1, '1', '{a_b, c}', jsonb_build_array($1::jsonb), clock_timestamp() - $2::text::interval)";
+
+    for (entry, age, expected) in [
+        (json!({"name": "a_b", "kinds": ["own", "other"]}), "0", 1),
+        (json!({"name": "a_*", "kinds": [null]}), "0", 1),
+        (json!({"name": "a_b", "kinds": ["own"]}), "0", 0),
+        (json!({"name": "c", "kinds": ["other"]}), "0", 0),
+        (json!({"name": "a_b", "kinds": ["other"]}), "1 hour", 0),
+    ] {
+        f.client.batch_execute("DELETE FROM vtq._worker").await.unwrap();
+        f.client.execute(insert, &[&entry, &age]).await.unwrap();
+
+        let found = f.number("SELECT vtq._has_other_kind('a_b', 'own', 0)::integer::bigint").await;
+        assert_eq!(found, expected, "{entry} {age}");
+    }
 }

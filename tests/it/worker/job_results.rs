@@ -143,3 +143,33 @@ async fn caller_gets_the_result_of_a_running_job_with_its_unique_key() {
     assert_eq!((id, f.vtq.wait_for_result::<Price>(id, MINUTE).await.unwrap()), (1, 1999));
     worker.stop().await;
 }
+
+#[derive(Serialize, Deserialize)]
+struct Declined {}
+
+impl JobWithResult for Declined {
+    const QUEUE: &'static str = "q";
+    const KIND: Option<&'static str> = Some("declined");
+    type State = ();
+    type Output = ();
+
+    async fn compute(self, (): &(), _: Context) -> Result<(), Failure> {
+        Err(Failure::permanent("card 4242 is blocked").class("BankError").code("card_declined"))
+    }
+}
+
+#[tokio::test]
+async fn error_of_a_call_shows_the_class_and_the_code_and_only_its_accessor_the_message() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    let worker = f.start_custom(|builder| builder.job::<Declined>(()));
+
+    let error = f.vtq.call_for_result(&Declined {}, MINUTE).await.unwrap_err();
+
+    assert!(
+        error.to_string().ends_with(r#"dead, error class "BankError", error code "card_declined""#),
+        "{error}"
+    );
+    assert!(!format!("{error:?}").contains("4242"), "{error:?}");
+    assert_eq!(error.job_message(), Some("card 4242 is blocked"));
+    worker.stop().await;
+}

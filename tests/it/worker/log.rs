@@ -116,38 +116,6 @@ async fn dead_letters_without_a_failed_attempt_are_logged_with_their_ids() {
     );
 }
 
-#[derive(serde::Serialize, serde::Deserialize)]
-struct Limited<const ATTEMPTS: u16>;
-
-impl<const ATTEMPTS: u16> vtq::Job for Limited<ATTEMPTS> {
-    const QUEUE: &'static str = "shared_options";
-    type State = ();
-
-    fn options() -> QueueOptions {
-        QueueOptions::new().max_attempts(ATTEMPTS).visibility_timeout(Duration::from_secs(9))
-    }
-
-    async fn run(self, (): &(), _: vtq::Context) -> Result<(), Failure> {
-        Ok(())
-    }
-}
-
-#[tokio::test]
-async fn job_type_that_overwrites_an_option_of_another_is_logged() {
-    let (log, _logging, _other) = start_log();
-    let fixture = Fixture::new(quick()).await;
-
-    fixture.vtq.create::<Limited<3>>().await.unwrap();
-    fixture.vtq.create::<Limited<3>>().await.unwrap();
-    fixture.vtq.create::<Limited<8>>().await.unwrap();
-
-    let [line] = &log.lines("options_conflict")[..] else { panic!("{}", log.text()) };
-    assert!(
-        line.contains("Limited<8>` has set max_attempts to 8") && line.contains("Limited<3>` declares 3"),
-        "{line}"
-    );
-}
-
 #[tokio::test]
 async fn create_logs_the_stored_option_that_it_replaces() {
     let (log, _logging, _other) = start_log();
@@ -171,6 +139,7 @@ struct Nightly {}
 
 impl vtq::Job for Nightly {
     const QUEUE: &'static str = "nightly";
+    const KIND: Option<&'static str> = None;
     type State = ();
 
     fn options() -> QueueOptions {

@@ -67,6 +67,8 @@ mod signal;
 #[cfg(feature = "all-tests")]
 mod stats;
 #[cfg(feature = "all-tests")]
+mod step_conflicts;
+#[cfg(feature = "all-tests")]
 mod step_failures;
 #[cfg(feature = "all-tests")]
 mod steps;
@@ -77,6 +79,8 @@ mod suspension;
 mod trace;
 #[cfg(feature = "all-tests")]
 mod transaction;
+#[cfg(feature = "all-tests")]
+mod values;
 mod wake_up;
 #[cfg(feature = "all-tests")]
 mod wrapped_failures;

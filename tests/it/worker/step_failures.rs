@@ -38,6 +38,7 @@ struct Child(i32);
 
 impl Job for Child {
     const QUEUE: &'static str = "kids";
+    const KIND: Option<&'static str> = None;
     type State = ();
 
     async fn run(self, (): &(), _: Context) -> Result<(), Failure> {
@@ -176,7 +177,7 @@ async fn doubtful_handlers_get_warnings_and_late_children_are_cancelled() {
         }
         context.step("poll", || from_delivery(2, &context)).await?;
         let _ = tokio::time::timeout(Duration::ZERO, context.checkpoint::<(), _>("hang", pending)).await;
-        tokio::try_join!(context.wait::<()>("approved", DAY), context.sleep("nap", DAY)).map(drop)
+        context.wait::<()>("approved", DAY).await
     });
     // A process logs each warning once for a kind.
     f.number(r#"SELECT vtq.send('q', 'null', '{"vtq_kind": "doubtful"}')"#).await;
@@ -191,7 +192,6 @@ async fn doubtful_handlers_get_warnings_and_late_children_are_cancelled() {
         ("failure_replayed", "poll"),
         ("failure_replaced", "poll"),
         ("abandoned", "hang"),
-        ("sleep_beside_wait", "nap"),
     ] {
         assert_eq!(log.lines(&format!(r#"event="step_{event}" step="{step}""#)).len(), 1, "{event}");
     }

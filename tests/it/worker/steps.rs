@@ -106,6 +106,7 @@ enum Node {
 
 impl Job for Node {
     const QUEUE: &'static str = "q";
+    const KIND: Option<&'static str> = None;
     /// The number of times that the child 13 still fails.
     type State = AtomicUsize;
 

@@ -26,6 +26,11 @@ def result_type(function: Callable[..., Any], *, include_extras: bool = True) ->
     return _resolve(function, {"result": _signature_of(function).return_annotation}, include_extras)["result"]
 
 
+def written_return(function: Callable[..., Any]) -> Any:
+    """Returns the unresolved return annotation of any callable, or `Parameter.empty`."""
+    return _signature_of(function).return_annotation
+
+
 def written_result(function: FunctionType) -> Any:
     """Returns the return annotation without resolving it, which is much faster than `result_type`."""
     try:

@@ -105,7 +105,7 @@ class App(Registry):
     ) -> Any:
         """Defines a job. `kind` defaults to the function's name, and `options` apply to each of its messages.
 
-        `queue` may be a pattern, such as `tenant_*`, or a list. The first of a list is the default, and `Job.in_queue`
+        `queue` may be a pattern, such as `tenant_*`, or a list. Sends default to the first of a list, and `Job.in_queue`
         selects another. `subscribe` has the patterns of the topics that the job receives. `save_failure` is the default
         for that option of `Context.step`.
         """

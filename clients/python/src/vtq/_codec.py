@@ -9,7 +9,7 @@ from pydantic import PydanticUserError, TypeAdapter, ValidationError
 from typing_extensions import TypedDict
 
 from . import _json, _plain, _unset
-from ._compare import Difference, Findings, Path, changed_keys, check_validated, compare, redacted
+from ._compare import Difference, Findings, Path, UntypedDifference, changed_keys, check_validated, compare, redacted
 from ._errors import PayloadError
 from ._headers import UNSET_HEADER
 from ._log import logger
@@ -20,6 +20,7 @@ _ADVICE = (
     "The annotation must restore the value from JSON: name subclasses in it, give the members of a union a Literal field, "
     "and make validators accept their own output"
 )
+_UNTYPED_ADVICE = "Without an annotation, only plain JSON arrives unchanged: annotate its type, or convert it"
 
 
 class Encoded(NamedTuple):
@@ -41,9 +42,13 @@ class _Dump(NamedTuple):
 
 
 class Codec:
-    """In errors, `root` names the value, such as "payload", and `owner` names its job or topic."""
+    """In errors, `root` names the value, such as "payload", and `owner` names its job or topic.
 
-    def __init__(self, annotation: Any, root: str, owner: str) -> None:
+    With `is_exact`, the parts that have no annotation must arrive equal too. Otherwise they arrive in their JSON form.
+    """
+
+    def __init__(self, annotation: Any, root: str, owner: str, *, is_exact: bool = False) -> None:
+        self._is_exact = is_exact
         self._adapter = _ANY if annotation is Any else TypeAdapter[Any](annotation)
         self._shape = Shape([annotation])
         self._is_plain = _plain.is_plain(getattr(self._adapter, "core_schema", None))
@@ -134,7 +139,7 @@ class Codec:
         inexact: list[tuple[str, Findings]] = []
         try:
             for dump in self._dumps(value, validated, exclude):
-                findings = Findings(allows_losses)
+                findings = Findings(allows_losses, self._is_exact)
                 try:
                     text = self._check(dump, validated, findings)
                 except PayloadError as error:
@@ -183,7 +188,8 @@ class Codec:
             received = self.decode(text)
             compare(validated, received, self._shape, (), findings)
         except Difference as difference:
-            raise self._error(f"{self._name(difference.path)} {difference}. {_ADVICE}") from None
+            advice = _UNTYPED_ADVICE if isinstance(difference, UntypedDifference) else _ADVICE
+            raise self._error(f"{self._name(difference.path)} {difference}. {advice}") from None
         except PayloadError:
             raise
         except Exception as error:

@@ -28,11 +28,17 @@ class Difference(Exception):
         self.path = path
 
 
+class UntypedDifference(Difference):
+    """A part that has no annotation would change."""
+
+
 @dataclasses.dataclass
 class Findings:
     """The differences that a comparison has accepted."""
 
     allows_losses: bool = False
+    is_exact: bool = False
+    """Whether the parts that have no annotation are compared too."""
     losses: list[Difference] = dataclasses.field(default_factory=list)
     """The parts of the value that the annotation, or JSON, does not keep."""
     models: list[tuple[Path, BaseModel]] = dataclasses.field(default_factory=list)
@@ -49,11 +55,11 @@ class Findings:
 def compare(sent: Any, received: Any, shape: Shape, path: Path, findings: Findings) -> None:
     """Raises `Difference` unless `received` is equal to `sent`, or is a form of it that the annotation allows."""
     if shape.is_untyped or isinstance(sent, Iterator):
-        return
+        return _compare_untyped(sent, received, path) if findings.is_exact and shape.is_untyped else None
     if isinstance(received, Iterator):
         received = list(received)
     if (items := children(sent)) is None:
-        return _compare_whole(sent, received, shape, path)
+        return _compare_whole(sent, received, shape, path, findings)
     if has_fields(sent) and type(received) is not type(sent):
         if type(received) is dict and _is_form_of(sent, received):
             findings.has_model_as_dict = True
@@ -82,6 +88,8 @@ def _compare_items(
 ) -> None:
     for key, item in items.items():
         child = shape.child(sent, key)
+        if findings.is_exact and key not in arrived and not shape.has_typed_keys():
+            raise _changed_key(key, path)
         if (arrived_key := key if key in arrived else _find(key, arrived)) is _MISSING:
             if child.is_untyped and not shape.has_typed_keys():
                 continue
@@ -95,11 +103,33 @@ def _compare_items(
             findings.lose(difference.path, str(difference))
 
 
-def _compare_whole(sent: Any, received: Any, shape: Shape, path: Path) -> None:
+def _compare_untyped(sent: Any, received: Any, path: Path) -> None:
+    """Raises `UntypedDifference` for the innermost part that would not arrive equal."""
+    if _is_equal(sent, received):
+        return
+    items, arrived = children(sent), children(received)
+    if items is None or arrived is None or not isinstance(sent, type(received)):
+        is_same_type = type(sent) is type(received)
+        raise UntypedDifference(
+            path, "would arrive with another value" if is_same_type else _other_type(sent, received)
+        )
+    for key, item in items.items():
+        if key not in arrived:
+            raise _changed_key(key, path)
+        _compare_untyped(item, arrived[key], (*path, key))
+
+
+def _changed_key(key: object, path: Path) -> UntypedDifference:
+    return UntypedDifference(path, f"has a key of the type {type(key).__name__}, which would arrive as a string")
+
+
+def _compare_whole(sent: Any, received: Any, shape: Shape, path: Path, findings: Findings) -> None:
     if _is_equal(sent, received):
         return
     if isinstance(sent, set | frozenset) and isinstance(received, set | frozenset | list | tuple | deque):
         if shape.child(sent, 0).is_untyped:
+            if findings.is_exact and any(one not in received for one in sent):
+                raise UntypedDifference(path, "has an element that would arrive with another type")
             return
         with suppress(TypeError):
             elements = set(received)

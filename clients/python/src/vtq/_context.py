@@ -61,6 +61,8 @@ class Context:
     """An error of a step that is the outcome of the delivery, even if the handler has caught it."""
     _saves_failure = True
     """The job's default for that option of its steps."""
+    _declares_result = False
+    """Whether the job has a return annotation other than `None`, or else `keep_result` in its definition."""
     _thread_id: int | None = None
     """The thread of a synchronous handler, while it runs."""
     _task: Task[Any] | None = None
@@ -160,15 +162,16 @@ class Context:
         }
         self._send(json.dumps({"type": "progress", "id": self._frame["id"], **progress}))
 
-    def complete(self, conn: Connection, result: object = None) -> None:
+    def complete(self, conn: Connection, result: object = ...) -> None:
         """Acknowledges the job in the open transaction of `conn`, so that both commit together.
 
-        `result` replaces the handler's return value, which comes too late to be stored.
+        `result` replaces the handler's return value, which comes too late to be stored. If the job declares a result
+        and the sender wants it, omitting `result` raises `TypeError`.
         Raises `LeaseLost` if the lease is stale. Let that exception roll back the transaction.
         """
         self._check_ack(_drivers.write(conn, *self._ack(conn, result)))
 
-    async def acomplete(self, conn: Connection, result: object = None) -> None:
+    async def acomplete(self, conn: Connection, result: object = ...) -> None:
         """Like `complete`, for an asynchronous connection."""
         self._check_ack(await _drivers.awrite(conn, *self._ack(conn, result)))
 
@@ -385,11 +388,20 @@ class Context:
         """Returns the text to store, if the sender has requested a result and there is one."""
         return self._encode_result(result) if result is not None and self._frame.get("wants_result") else None
 
+    def _completion_json(self, result: object) -> str | None:
+        """Like `_result_json`, for the argument of `complete`."""
+        if result is ... and self._declares_result and self._frame.get("wants_result"):
+            raise TypeError(
+                f"job {self.kind!r} declares a result, but its return value would come too late to be stored: "
+                "pass the result, or None, to complete"
+            )
+        return self._result_json(None if result is ... else result)
+
     def _ack(self, conn: Connection, result: object) -> tuple[str, str]:
         if _drivers.is_pool(conn):
             raise TypeError("complete needs the connection that has the transaction, not a pool or an engine")
         self._raise_if_ended()
-        text = self._result_json(result)
+        text = self._completion_json(result)
         return _ACK if text is None else _ACK_WITH_RESULT, json.dumps({**self._lease(), "result": text})
 
     def _check_ack(self, acknowledged: str) -> None:

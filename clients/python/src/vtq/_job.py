@@ -4,18 +4,19 @@ import copy
 import functools
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from datetime import datetime, timedelta
+from inspect import Parameter
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
 from . import _drivers, _operate, _options, _patterns, _progress, _schedules, _send, _tracing, _waiting
+from ._annotations import written_return
 from ._codec import Codec
 from ._context import Context
 from ._drivers import Connection
 from ._eager import eager
-from ._errors import AppError, ResultError
+from ._errors import AppError, Defer, ResultError
 from ._handler import Handler
 from ._headers import KIND_HEADER, UNSET_HEADER
 from ._hooks import FailureHook, Hooks
-from ._log import logger
 from ._middleware import Middleware
 from ._operate import JobInfo, SignalOutcome
 from ._options import Duration, SendOptions
@@ -23,13 +24,17 @@ from ._progress import Progress
 from ._results import Stored
 from ._schedules import Schedule
 from ._send import Message, MsgId
-from ._signature import Signature
+from ._signature import Signature, UnknownArgument
 
 Arguments = ParamSpec("Arguments")
 HandlerArguments = ParamSpec("HandlerArguments")
 Result = TypeVar("Result", covariant=True)  # noqa: PLC0105
 Value = TypeVar("Value")
 OnFailure = TypeVar("OnFailure", bound=FailureHook)
+
+# These match the limits for an unknown kind in crates/vtq/src/worker/handler/kind.rs, and add up to about an hour.
+_MAX_DEFERRALS = 65
+_MAX_DEFERRAL_SECONDS = 60
 
 _SUBSCRIPTION_OPTIONS = ("priority", "max_attempts", "backoff", "timeout")
 _SCHEDULE_OPTIONS = (*_SUBSCRIPTION_OPTIONS, "delay", "headers", "unique_key", "group_key", "exclusive_key")
@@ -65,7 +70,6 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         self._queues: Sequence[str] = [queue]
         """The queues and patterns that `in_queue` can select."""
         self._is_queue_selected = False
-        self._warned_operations: set[str] = set()
         self._saves_failure = True
         self._app = app
         self._declaration = function
@@ -160,11 +164,11 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def progress(self, conn: Connection, msg_id: int, /) -> Progress | None:
         """Returns the latest progress, or `None` unless a running attempt has reported some."""
-        return _progress.read(conn, self._queue_name(), msg_id)
+        return _progress.read(conn, self._selected_queue(), msg_id)
 
     async def aprogress(self, conn: Connection, msg_id: int, /) -> Progress | None:
         """Like `progress`, for an asynchronous connection."""
-        return await _progress.aread(conn, self._queue_name(), msg_id)
+        return await _progress.aread(conn, self._selected_queue(), msg_id)
 
     def lookup(
         self, conn: Connection, msg_id: int | None = None, /, *, unique_key: str | None = None
@@ -278,14 +282,14 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
         `before` is the last item of the previous page. Its ID also works, while that dead letter exists.
         """
-        request = self._requests_for_all("dead_letters").page(limit, before)
+        request = self._requests().page(limit, before)
         return _operate.parse_page(_drivers.fetch(conn, _operate.DEAD_LETTERS, request), before)
 
     async def adead_letters(
         self, conn: Connection, /, limit: int = 100, before: JobInfo | int | None = None
     ) -> list[JobInfo]:
         """Like `dead_letters`, for an asynchronous connection."""
-        request = self._requests_for_all("dead_letters").page(limit, before)
+        request = self._requests().page(limit, before)
         return _operate.parse_page(await _drivers.afetch(conn, _operate.DEAD_LETTERS, request), before)
 
     def retry_dead_letters(
@@ -295,14 +299,14 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
         `limit` retries at most that many, oldest first. A dead letter is skipped while another job has its unique key.
         """
-        request = self._requests_for("retry_dead_letters", msg_ids).retry(msg_ids, limit)
+        request = self._requests().retry(msg_ids, limit)
         return int(_drivers.write(conn, _operate.RETRY, request))
 
     async def aretry_dead_letters(
         self, conn: Connection, /, msg_ids: Iterable[int] | None = None, *, limit: int | None = None
     ) -> int:
         """Like `retry_dead_letters`, for an asynchronous connection."""
-        request = self._requests_for("retry_dead_letters", msg_ids).retry(msg_ids, limit)
+        request = self._requests().retry(msg_ids, limit)
         return int(await _drivers.awrite(conn, _operate.RETRY, request))
 
     def purge_dead_letters(
@@ -312,14 +316,14 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
         `older_than` keeps those that were dead-lettered more recently.
         """
-        request = self._requests_for("purge_dead_letters", msg_ids).purge(msg_ids, older_than)
+        request = self._requests().purge(msg_ids, older_than)
         return int(_drivers.write(conn, _operate.PURGE, request))
 
     async def apurge_dead_letters(
         self, conn: Connection, /, msg_ids: Iterable[int] | None = None, *, older_than: Duration | None = None
     ) -> int:
         """Like `purge_dead_letters`, for an asynchronous connection."""
-        request = self._requests_for("purge_dead_letters", msg_ids).purge(msg_ids, older_than)
+        request = self._requests().purge(msg_ids, older_than)
         return int(await _drivers.awrite(conn, _operate.PURGE, request))
 
     def schedule_add(self, conn: Connection, schedule: str | timedelta | Schedule, /) -> bool:
@@ -353,31 +357,32 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def _cancel_all_request(self, payload: object, keep: bool) -> str:
         forms = self._signature().encode_filter(payload)
-        request = self._requests_for_all("cancel_all").cancel_all(payload, forms, keep)
+        request = self._requests().cancel_all(payload, forms, keep)
         self._signature().check_filter(payload)
         return request
 
     def _requests(self) -> _operate.Requests:
-        return _operate.Requests(self._queue_name(), self.kind)
+        return _operate.Requests(self._selected_queue(), self.kind)
 
-    def _requests_for_all(self, operation: str) -> _operate.Requests:
-        """Warns once, because the caller may expect the operation to cover all queues of the job."""
-        requests = self._requests()
-        if len(self._queues) > 1 and not self._is_queue_selected and operation not in self._warned_operations:
-            self._warned_operations.add(operation)
-            logger.warning(
-                "%s of job %r covers only its first queue, %r: call it with in_queue for each queue",
-                *(operation, self.kind, self.queue),
-                extra={"event": "first_queue_only", "queue": self.queue, "kind": self.kind, "operation": operation},
+    def _selected_queue(self) -> str:
+        """Only sends and schedules default to the first queue."""
+        if len(self._queues) > 1 and not self._is_queue_selected:
+            raise TypeError(
+                f"job {self.kind!r} has the queues {', '.join(map(repr, self._queues))}, each with its own IDs and keys: "
+                "select a queue with in_queue"
             )
-        return requests
-
-    def _requests_for(self, operation: str, msg_ids: Iterable[int] | None) -> _operate.Requests:
-        return self._requests_for_all(operation) if msg_ids is None else self._requests()
+        return self._queue_name()
 
     @property
     def _is_async(self) -> bool:
         return self._handler().is_async
+
+    @functools.cached_property
+    def _declares_result(self) -> bool:
+        annotation = written_return(self._declaration)
+        if annotation is Parameter.empty:
+            return "keep_result" in self._sql_options
+        return annotation not in (None, type(None), "None")
 
     def _handler(self) -> Handler:
         if not self._handlers:
@@ -392,7 +397,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
 
     def _call(self, ctx: Context, payload: Any) -> Any:
         handler = self._handler()
-        ctx._saves_failure = self._saves_failure
+        ctx._saves_failure, ctx._declares_result = self._saves_failure, self._declares_result
         return self._signature().call(handler.function, (ctx,) if handler.takes_context else (), payload)
 
     def _check(self) -> None:
@@ -411,7 +416,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         # An invalid ID would fail the statement that all waiters share.
         if not 0 <= msg_id < 2**63:
             raise ValueError(f"msg_id must be from 0 to 2**63 - 1, not {msg_id}")
-        return self._queue_name(), int(msg_id), _options.seconds("timeout", timeout)
+        return self._selected_queue(), int(msg_id), _options.seconds("timeout", timeout)
 
     def _result_codec(self) -> Codec:
         return self._signature().result
@@ -430,12 +435,21 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return None if text is None else self._signature().result.decode(text)
 
     def _decode(self, ctx: Context) -> Any:
+        """Returns the payload for an attempt. A newer worker may know an argument, so the job waits as for a kind."""
+        try:
+            return self._receive(ctx)
+        except UnknownArgument as error:
+            if (deferrals := ctx.read_ct - ctx.attempt) >= _MAX_DEFERRALS:
+                raise
+            raise Defer(min(2**deferrals, _MAX_DEFERRAL_SECONDS), str(error)) from None
+
+    def _receive(self, ctx: Context) -> Any:
         # Most messages lack the header, and their headers are not parsed.
         unset = ctx.headers.get(UNSET_HEADER) if UNSET_HEADER in (ctx._frame["headers"] or "") else None
         return self._signature().receive(ctx, unset)
 
     def _arguments(self, ctx: Context) -> dict[str, Any]:
-        return self._signature().named(self._decode(ctx))
+        return self._signature().named(self._receive(ctx))
 
     def _message(self, queue: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Message:
         options = dict(self._sql_options)

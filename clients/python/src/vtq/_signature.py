@@ -7,15 +7,22 @@ from inspect import Parameter
 from typing import Any, NotRequired
 
 from pydantic import ConfigDict, PydanticUserError, with_config
+from pydantic.fields import FieldInfo
 from typing_extensions import TypedDict
 
 from . import _filter, _unknown
 from ._annotations import parameters_of, result_type, types_of
 from ._codec import Codec, Encoded
 from ._context import Context
+from ._errors import PayloadError
+from ._headers import KIND_HEADER
 from ._log import logger
 
 _MAX_WARNINGS = 100
+
+
+class UnknownArgument(PayloadError):
+    """A payload has an argument that this worker's handler lacks."""
 
 
 class Signature:
@@ -34,6 +41,7 @@ class Signature:
         self._rest = next((p.name for p in parameters if p.kind is Parameter.VAR_KEYWORD), None)
         self._positional = [p.name for p in parameters if p.kind is Parameter.POSITIONAL_OR_KEYWORD]
         self._names = {p.name for p in parameters}
+        self._types = types
         self._required = {p.name for p in parameters if p.default is Parameter.empty}
 
         if any(types[p.name] is Context for p in parameters):
@@ -44,7 +52,7 @@ class Signature:
             raise TypeError(f"the positional-only parameter of job {kind!r} is the payload, so no other is allowed")
         try:
             annotation = types[self._whole.name] if self._whole else self._object_type(types)
-            self._payload = Codec(annotation, "payload", f"job {kind!r}")
+            self._payload = Codec(annotation, "payload", f"job {kind!r}", is_exact=True)
         except PydanticUserError as error:
             raise TypeError(f"a parameter of job {kind!r} has a type that cannot be stored as JSON") from error
 
@@ -102,19 +110,40 @@ class Signature:
         return self._payload.decode(text, unset)
 
     def receive(self, ctx: Context, unset: Any) -> Any:
-        """Like `decode`, for the attempt that will run. It warns once about each key that the handler does not get."""
+        """Like `decode`, for the attempt that will run. It warns once about each key that the handler does not get.
+
+        Raises `UnknownArgument` if such a key is an argument of a call.
+        """
         stored = self._payload.parse(ctx._frame["payload"])
+        if unknown := self._unknown_arguments(ctx, stored):
+            self._warn(ctx, unknown, "waits for a newer worker, because its handler lacks these arguments")
+            raise UnknownArgument(f"this worker's job {self._kind!r} has no parameter {min(unknown)!r:.100}")
         payload = self._payload.restore(stored, unset)
-        dropped = set(_unknown.paths(stored, payload)).difference(self._reported)
-        if dropped and len(self._reported) < _MAX_WARNINGS:
-            self._reported |= dropped
+        if dropped := set(_unknown.paths(stored, payload)):
+            self._warn(ctx, dropped, "runs without these keys of its payload, which its handler does not accept")
+        return payload
+
+    def _unknown_arguments(self, ctx: Context, stored: Any) -> set[str]:
+        if self._whole or self._rest or not isinstance(stored, dict) or stored.keys() <= self._names:
+            return set()
+        # A published message, a notice and any other message without a kind were not written for this signature.
+        is_call = KIND_HEADER in ctx.headers and ctx.topic is None
+        return stored.keys() - self._names - self._aliases if is_call else set()
+
+    @cached_property
+    def _aliases(self) -> set[str]:
+        fields = (FieldInfo.from_annotation(self._types[name]) for name in self._names)
+        return {key for field in fields for key in _unknown.keys_of(field)}
+
+    def _warn(self, ctx: Context, keys: set[str], problem: str) -> None:
+        if (new := keys - self._reported) and len(self._reported) < _MAX_WARNINGS:
+            self._reported |= new
             logger.warning(
-                "job %s (%s/%d) runs without these keys of its payload, which its handler does not accept: %.500s. "
-                "Deploy workers before the code that sends a new argument (repeats are not logged)",
-                *(ctx.kind, ctx.queue, ctx.msg_id, ", ".join(map(repr, sorted(dropped)))),
+                "job %s (%s/%d) %s: %.500s. Deploy workers before the code that sends a new argument "
+                "(repeats are not logged)",
+                *(ctx.kind, ctx.queue, ctx.msg_id, problem, ", ".join(map(repr, sorted(new)))),
                 extra={"event": "unknown_arguments", "queue": ctx.queue, "kind": ctx.kind, "msg_id": ctx.msg_id},
             )
-        return payload
 
     def call(self, function: Callable[..., Any], leading: tuple[Context, ...], payload: Any) -> Any:
         return function(*leading, payload) if self._whole else function(*leading, **payload)

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from pydantic import AliasChoices, AliasPath, BaseModel
+from pydantic.fields import FieldInfo
 
 from ._compare import children
 from ._shape import has_fields
@@ -44,7 +45,12 @@ def _aliases(value: Any) -> dict[Any, str]:
     if isinstance(value, BaseModel):
         aliases |= {name: name for name in type(value).model_computed_fields}
     for name, field in getattr(type(value), "__pydantic_fields__", {}).items():
-        read = field.validation_alias
-        for alias in (field.serialization_alias, *(read.choices if isinstance(read, AliasChoices) else [read])):
-            aliases[alias.path[0] if isinstance(alias, AliasPath) else alias] = name
+        aliases |= dict.fromkeys(keys_of(field), name)
     return aliases
+
+
+def keys_of(field: FieldInfo) -> Iterator[Any]:
+    """Yields the keys other than its name under which a field is read or written."""
+    read = field.validation_alias
+    for alias in (field.serialization_alias, *(read.choices if isinstance(read, AliasChoices) else [read])):
+        yield alias.path[0] if isinstance(alias, AliasPath) else alias

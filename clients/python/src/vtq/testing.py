@@ -67,11 +67,11 @@ class FakeContext(Context):
         super().__init__(frame, self._record_progress, json.dumps, self._memory)
         self.progress: list[tuple[float | None, str | None]] = []
 
-    def complete(self, conn: Connection, result: object = None) -> None:
-        self._result_json(result)
+    def complete(self, conn: Connection, result: object = ...) -> None:
+        self._completion_json(result)
         self._is_acknowledged = True
 
-    async def acomplete(self, conn: Connection, result: object = None) -> None:
+    async def acomplete(self, conn: Connection, result: object = ...) -> None:
         self.complete(conn, result)
 
     def replay(self) -> "FakeContext":

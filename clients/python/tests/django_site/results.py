@@ -3,9 +3,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import django
 import pytest
+from django.conf import settings
 from django.core.management import call_command
 from django.db import connection
 from django.db.backends.signals import connection_created
+from django.test import override_settings
 
 import vtq
 from vtq import testing
@@ -30,7 +32,16 @@ assert (added.status, added.return_value, added.attempts, added.errors) == ("SUC
 assert added.enqueued_at and added.started_at and added.finished_at
 assert (failed.status, failed.attempts, failed.errors[0].exception_class) == ("FAILED", 1, LookupError)
 assert "no address" in failed.errors[0].traceback
-for unknown in ("emails/999", "nonsense"):
+number, signature = added.id.split("-")
+assert len(added.id) < 64
+with override_settings(SECRET_KEY="new", SECRET_KEY_FALLBACKS=[settings.SECRET_KEY]):
+    assert add.get_result(added.id).args == added.args
+for unknown in (
+    f"{added.task.queue_name}/{number}",
+    f"{int(number) + 1}-{signature}",
+    f"{number}-{'0' * 32}",
+    "nonsense",
+):
     with pytest.raises(Exception, match=unknown) as raised:
         add.get_result(unknown)
     assert raised.typename == "TaskResultDoesNotExist"

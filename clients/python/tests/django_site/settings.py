@@ -18,6 +18,7 @@ TASKS = {
     "default": {
         "BACKEND": "vtq.django.Backend",
         "QUEUES": ["default", "emails"],
-        "OPTIONS": {"queues": {"emails": {"priorities": [10, 0], "max_attempts": 1}}},
+        "OPTIONS": {"queues": {"emails": {"priorities": [0, 10], "max_attempts": 1}}},
     }
 }
+SECRET_KEY = "test"

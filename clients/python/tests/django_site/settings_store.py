@@ -8,6 +8,6 @@ TASKS = {
     "default": {
         "BACKEND": "vtq.django.Backend",
         "QUEUES": ["default", "emails"],
-        "OPTIONS": {"app": "store.jobs.app", "keep_result": True, "queues": {"emails": {"priorities": "10..-9"}}},
+        "OPTIONS": {"app": "store.jobs.app", "keep_result": True, "queues": {"emails": {"priorities": "-9..10"}}},
     }
 }

@@ -88,7 +88,7 @@ module Vtq
     private
 
     def perform
-      return failure("retry", "UnknownKind", "#{@delivery.kind} is not a job class") unless job_class?
+      return unknown_kind unless job_class?
 
       original = @delivery.job_data
       return failure("undecodable", "InvalidPayload", "the payload must have an array named arguments") unless original
@@ -111,6 +111,11 @@ module Vtq
 
       Rails.error.report(e, handled: false, source: "application.active_job")
       @error = e
+    end
+
+    # The engine uses no attempt of another program's message, unless `--queues` has selected its queue.
+    def unknown_kind
+      failure("retry", @delivery.job_data ? "UnknownKind" : "ForeignMessage", "#{@delivery.kind} is not a job class")
     end
 
     def job_class?

@@ -4,6 +4,7 @@ module Vtq
   # Finds what a job class declares for Sidekiq, GoodJob or Solid Queue, and vtq does not honour.
   class Declarations
     GOOD_JOB_LIMITS = %i[total_limit enqueue_limit perform_limit enqueue_throttle perform_throttle].freeze
+    SIDEKIQ_LOCKS = %w[lock unique unique_for].freeze
 
     @checked = Concurrent::Set.new
     @logged = Concurrent::Set.new
@@ -36,10 +37,16 @@ module Vtq
       [*findings.map { |finding| "#{origin(finding)}: #{finding}" }, *spanned_queues]
     end
 
+    # @return [Array<String>] the warnings about limits and unique locks, without which jobs would overlap or repeat
+    def ignored_limits
+      locks = sidekiq_options { |name, value| SIDEKIQ_LOCKS.include?(name) && value }
+      [*locks, *good_job_limits].compact.map { |finding| "#{origin(finding)}: #{finding}" }
+    end
+
     protected
 
     def findings
-      [*sidekiq_options, *sidekiq_blocks, *good_job_limits, overridden_limit].compact
+      [*sidekiq_options { true }, *sidekiq_blocks, *good_job_limits, overridden_limit].compact
     end
 
     def origin(finding)
@@ -49,10 +56,10 @@ module Vtq
 
     private
 
-    def sidekiq_options
-      # vtq always stores the backtrace.
-      options = @class.try(:sidekiq_options_hash).to_h.stringify_keys.except("backtrace")
-      changed = options.to_a - [["retry", true], %w[queue default]]
+    def sidekiq_options(&)
+      options = @class.try(:sidekiq_options_hash).to_h.stringify_keys.select(&)
+      # vtq always stores the backtrace, and {SidekiqRetry} applies `retry`.
+      changed = options.except("backtrace", "retry").to_a - [%w[queue default]]
       changed.map { |name, value| advise("sidekiq_options #{name}: #{Replacement.show(value)}", name, value) }
     end
 

@@ -16,6 +16,10 @@ module Vtq
       @frame["kind"]
     end
 
+    def attempts_left?
+      @frame["attempt"] < @frame["max_attempts"]
+    end
+
     def redrives
       headers.fetch("vtq_redrives", 0)
     end

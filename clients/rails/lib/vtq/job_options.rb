@@ -30,7 +30,8 @@ module Vtq
       # @param job [ActiveJob::Base]
       # @return [Hash{Symbol => Object}] keys of vtq.enqueue
       def of(job)
-        options = job.class.vtq_settings.transform_values { |value| in_seconds(evaluate(job, value)) }.compact
+        settings = job.class.vtq_settings.merge(SidekiqRetry.options(job.class))
+        options = settings.transform_values { |value| in_seconds(evaluate(job, value)) }.compact
         options.slice(*KEYS).each { |name, key| options[name] = key_text(job, name, key) }
         options.key?(:unique_key) ? options : options.except(*UNIQUE_OPTIONS)
       end

@@ -9,6 +9,7 @@ module Vtq
       include Vtq::ConcurrencyControls unless defined?(::SolidQueue::Engine)
       include JobOptions
       include Retry::Hook
+      include Discard
     end
 
     ActiveSupport.on_load(:active_record) do
@@ -18,7 +19,7 @@ module Vtq
 
     rake_tasks do
       Recurring::TASKS.each do |name|
-        Rake::Task[name].enhance { Schema.apply_schedules } if Rake::Task.task_defined?(name)
+        Rake::Task[name].enhance { Schema.apply_declarations } if Rake::Task.task_defined?(name)
       end
     end
 

@@ -15,7 +15,6 @@ module Vtq
       %w[enqueue_throttle] => [:unique_for, "vtq_options unique_for: YOUR_PERIOD, #{KEY}"],
       %w[perform_limit] => [:exclusive_key, LIMIT],
       %w[perform_throttle] => [nil, "vtq_options exclusive_key: proc { YOUR_KEY }, and the queue's option key_rate"],
-      %w[retry] => [:max_attempts, "vtq_options max_attempts: %<attempts>s"],
       %w[retry_for] => [:max_attempts, "vtq_options max_attempts: 20"],
       %w[queue] => [nil, "queue_as %<value>s"],
       %w[retry_queue] => [nil, "retry_on StandardError, queue: %<value>s"],
@@ -33,7 +32,7 @@ module Vtq
         # A unique key admits one job, so it would drop jobs that a larger limit accepts.
         return if !line || (name.start_with?("enqueue_") && Array(value).first != 1)
 
-        [option, format(line, value: show(value), attempts: value.is_a?(Integer) ? value + 1 : 1)]
+        [option, format(line, value: show(value))]
       end
 
       # @return [String]

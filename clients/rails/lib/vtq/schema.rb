@@ -25,8 +25,11 @@ module Vtq
 
       # Call this after the application's migrations, because loading a job class may need its tables.
       # @return [void]
-      def apply_schedules
-        Recurring.apply if holds_queues?(Database.config) && !optional?(Database.config)
+      def apply_declarations
+        return unless holds_queues?(Database.config) && !optional?(Database.config)
+
+        IgnoredLimits.reject
+        Recurring.apply
       end
 
       private

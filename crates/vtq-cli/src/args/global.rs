@@ -128,7 +128,7 @@ impl Global {
             return None;
         }
         let (source, options) = match self.shard_urls().first() {
-            Some(url) => ("VTQ_SHARD_URLS", ConnectOptions::from_url(url).and_then(ConnectOptions::with_env)),
+            Some(url) => ("VTQ_SHARD_URLS", ConnectOptions::from_url(url)),
             None if self.has_database_url() => ("DATABASE_URL", self.only_database()),
             None => ("PGHOST or PGPORT", self.only_database()),
         };
@@ -155,12 +155,11 @@ impl Global {
     }
 
     fn only_database(&self) -> vtq::Result<ConnectOptions> {
-        let options = match (self.shard, &self.database_url) {
-            (Some(position), _) => ConnectOptions::from_url(self.shard_urls()[position])?,
-            (None, Some(url)) if self.has_database_url() => ConnectOptions::from_url(url.as_str())?,
-            _ => ConnectOptions::default(),
-        };
-        options.with_env()
+        match (self.shard, &self.database_url) {
+            (Some(position), _) => ConnectOptions::from_url(self.shard_urls()[position]),
+            (None, Some(url)) if self.has_database_url() => ConnectOptions::from_url(url.as_str()),
+            _ => ConnectOptions::from_env(),
+        }
     }
 
     /// Creates the handle for the database or all shards, without connecting. `adjust` changes the options of each.
@@ -168,7 +167,7 @@ impl Global {
         if !self.has_shards() {
             return adjust(self.only_database()?).lazy();
         }
-        let shard = |url| adjust(ConnectOptions::from_url(url)?.with_env()?).lazy();
+        let shard = |url| adjust(ConnectOptions::from_url(url)?).lazy();
         Vtq::sharded(self.shard_urls().into_iter().map(shard).collect::<vtq::Result<Vec<_>>>()?)
     }
 

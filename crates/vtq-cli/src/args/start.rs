@@ -263,8 +263,7 @@ impl StartArgs {
         Ok(match &self.listen_url {
             _ if self.no_listen => WakeUp::Poll,
             Some(url) => {
-                // The environment supplies missing parameters, as it does for the database URL.
-                let handle = |url| ConnectOptions::from_url(url)?.with_env()?.lazy();
+                let handle = |url| ConnectOptions::from_url(url)?.lazy();
                 let listener = match shards {
                     1 => handle(url.as_str()),
                     _ => super::list::urls(url.as_str())

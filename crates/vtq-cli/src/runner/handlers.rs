@@ -85,6 +85,7 @@ impl Handlers {
                 // A pattern must not take the queues of another application.
                 Runner::Remote(pool) => capsule
                     .allow_only(pool.queues())
+                    .kinds(pool.own_kinds())
                     .location(pool.location())
                     .holds_spares(pool.holds_spares())
                     .can_revoke(pool.can_revoke()),

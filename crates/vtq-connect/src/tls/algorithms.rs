@@ -2,12 +2,12 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use p521::ecdsa::signature::hazmat::PrehashVerifier;
-use p521::ecdsa::{Signature, VerifyingKey};
 use rustls::SignatureScheme;
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
-use sha2::{Digest, Sha256, Sha384, Sha512};
+use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm};
+
+#[cfg(feature = "p521")]
+use super::p521::P521;
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
@@ -18,11 +18,8 @@ const OF_PSS_KEYS: [(SignatureScheme, SignatureScheme); 3] = [
     (SignatureScheme::Unknown(0x080b), SignatureScheme::RSA_PSS_SHA512),
 ];
 
-static P521: [Algorithm; 3] = [
-    &P521 { signature: alg_id::ECDSA_SHA512, digest: |message: &[u8]| Sha512::digest(message).to_vec() },
-    &P521 { signature: alg_id::ECDSA_SHA384, digest: |message: &[u8]| Sha384::digest(message).to_vec() },
-    &P521 { signature: alg_id::ECDSA_SHA256, digest: |message: &[u8]| Sha256::digest(message).to_vec() },
-];
+#[cfg(not(feature = "p521"))]
+static P521: [Algorithm; 0] = [];
 
 /// Returns a provider's signature algorithms together with this module's.
 pub(super) fn extend(known: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorithms {
@@ -34,8 +31,9 @@ pub(super) fn extend(known: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgorit
     }
     let by_pss_keys = OF_PSS_KEYS.iter().filter_map(|(_, scheme)| PssKey::with(&known, *scheme));
     let all: Vec<_> = known.all.iter().chain(&P521).copied().chain(by_pss_keys).collect();
-    let of_p521: (_, &[Algorithm]) = (SignatureScheme::ECDSA_NISTP521_SHA512, &P521[..1]);
-    let of_p521 = (!known.supported_schemes().contains(&of_p521.0)).then_some(of_p521);
+    let scheme = SignatureScheme::ECDSA_NISTP521_SHA512;
+    let of_p521 =
+        P521.get(..1).filter(|_| !known.supported_schemes().contains(&scheme)).map(|first| (scheme, first));
     let mapping: Vec<_> = known.mapping.iter().copied().chain(of_p521).collect();
     let made = WebPkiSupportedAlgorithms { all: all.leak(), mapping: mapping.leak() };
     extended.push([known, made]);
@@ -51,29 +49,6 @@ pub(super) fn of_pss_keys() -> impl Iterator<Item = SignatureScheme> {
 pub(super) fn of_pss_key(known: &WebPkiSupportedAlgorithms, scheme: SignatureScheme) -> Option<Algorithm> {
     let (_, same) = OF_PSS_KEYS.into_iter().find(|(own, _)| *own == scheme)?;
     known.mapping.iter().find(|(known, _)| *known == same)?.1.first().copied()
-}
-
-/// ECDSA on the curve P-521.
-#[derive(Debug)]
-struct P521 {
-    signature: AlgorithmIdentifier,
-    digest: fn(&[u8]) -> Vec<u8>,
-}
-
-impl SignatureVerificationAlgorithm for P521 {
-    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let key = VerifyingKey::from_sec1_bytes(key).map_err(|_| InvalidSignature)?;
-        let signature = Signature::from_der(signature).map_err(|_| InvalidSignature)?;
-        key.verify_prehash(&(self.digest)(message), &signature).map_err(|_| InvalidSignature)
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        alg_id::ECDSA_P521
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        self.signature
-    }
 }
 
 /// RSA-PSS with a key that is restricted to it, as some certificate authorities have.

@@ -2,9 +2,10 @@
 
 use std::error::Error as StdError;
 use std::future::{Ready, ready};
+use std::sync::Arc;
 use std::{fmt, io};
 
-use rustls::{AlertDescription, ProtocolVersion};
+use rustls::{AlertDescription, OtherError, ProtocolVersion};
 use tokio_postgres::tls::{MakeTlsConnect, NoTlsStream, TlsConnect};
 
 /// A connector that fails if the server accepts TLS. It is also its own error.
@@ -39,6 +40,24 @@ impl fmt::Display for NoProvider {
 
 impl StdError for NoProvider {}
 
+/// The error for a certificate that the provider cannot verify without the feature `p521`.
+#[derive(Debug)]
+pub(super) struct NoP521;
+
+impl fmt::Display for NoP521 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a certificate has a key on the curve P-521, which this program's rustls provider lacks")
+    }
+}
+
+impl StdError for NoP521 {}
+
+impl From<NoP521> for rustls::Error {
+    fn from(error: NoP521) -> Self {
+        Self::Other(OtherError(Arc::new(error)))
+    }
+}
+
 /// Names the Cargo feature to add, if its absence has caused this failure.
 pub(crate) fn missing_feature(error: &tokio_postgres::Error) -> Option<String> {
     let source = error.source()?;
@@ -48,8 +67,12 @@ pub(crate) fn missing_feature(error: &tokio_postgres::Error) -> Option<String> {
              without encryption"
         ));
     }
+    let cause = source.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref()?;
+    if matches!(cause, rustls::Error::Other(OtherError(other)) if other.is::<NoP521>()) {
+        return Some(format!("{NoP521}. Enable vtq's Cargo feature `p521`"));
+    }
     let needs_other_version = matches!(
-        source.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref()?,
+        cause,
         rustls::Error::PeerIncompatible(_)
             | rustls::Error::AlertReceived(
                 AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure

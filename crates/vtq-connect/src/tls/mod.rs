@@ -7,6 +7,8 @@ mod explain;
 mod files;
 mod identity;
 mod missing;
+#[cfg(feature = "p521")]
+mod p521;
 pub(crate) mod provider;
 mod verify;
 

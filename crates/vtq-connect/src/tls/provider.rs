@@ -5,7 +5,7 @@ use rustls::crypto::CryptoProvider;
 /// Returns the provider of this crate's features, or else the application's.
 pub(super) fn select() -> Option<CryptoProvider> {
     let [aws_lc_rs, ring] = compiled();
-    // `ring` is a default feature, so `aws-lc-rs` is the more deliberate choice.
+    // The README's line has `ring`, so `aws-lc-rs` is the more deliberate choice.
     if cfg!(feature = "aws-lc-rs") {
         aws_lc_rs
     } else if cfg!(feature = "ring") {

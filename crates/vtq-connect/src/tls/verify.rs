@@ -11,7 +11,7 @@ use rustls::client::{WebPkiServerVerifier, verify_server_cert_signed_by_trust_an
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, CertificateRevocationListDer, IpAddr, ServerName,
-    SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
+    SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime, alg_id,
 };
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
@@ -28,6 +28,7 @@ use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 
 use super::algorithms;
 use super::files::Roots;
+use super::missing::NoP521;
 use crate::error::{Error, Result};
 
 type TlsResult<T> = Result<T, rustls::Error>;
@@ -136,6 +137,31 @@ impl Verifier {
         Ok(Self { trust, checks_name, algorithms: provider.signature_verification_algorithms })
     }
 
+    /// Returns whether a certificate's key is on the curve P-521, and no algorithm supports that.
+    fn needs_p521(&self, cert: &CertificateDer<'_>) -> bool {
+        let curve = alg_id::ECDSA_P521;
+        !self.algorithms.all.iter().any(|algorithm| algorithm.public_key_alg_id() == curve)
+            && parse(cert)
+                .is_ok_and(|cert| is_same(&cert.tbs_certificate.subject_public_key_info.algorithm, &curve))
+    }
+
+    /// Returns whether one of the server's certificates has an issuer that [needs P-521](Self::needs_p521).
+    fn has_issuer_on_p521(
+        &self,
+        trust: &Trust,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> bool {
+        let parsed = |cert: &CertificateDer<'_>| Some(parse(cert).ok()?.tbs_certificate);
+        let issuers: Vec<_> =
+            intermediates.iter().chain([leaf]).filter_map(parsed).map(|cert| cert.issuer).collect();
+        let authorities = intermediates.iter().chain(&trust.intermediates).chain(&trust.roots);
+        authorities
+            .filter(|cert| self.needs_p521(cert))
+            .filter_map(parsed)
+            .any(|cert| issuers.contains(&cert.subject))
+    }
+
     fn check_chain(
         &self,
         trust: &Trust,
@@ -196,8 +222,14 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> TlsResult<ServerCertVerified> {
-        if let Some(trust) = &self.trust {
-            self.check_chain(trust, leaf, intermediates, host, now)?;
+        if self.needs_p521(leaf) {
+            return Err(NoP521.into());
+        }
+        if let Some(trust) = &self.trust
+            && let Err(error) = self.check_chain(trust, leaf, intermediates, host, now)
+        {
+            let needs_p521 = self.has_issuer_on_p521(trust, leaf, intermediates);
+            return Err(if needs_p521 { NoP521.into() } else { error });
         }
         if self.checks_name {
             check_name(leaf, host)?;
@@ -247,7 +279,13 @@ impl ServerCertVerifier for Verifier {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes().into_iter().chain(algorithms::of_pss_keys()).collect()
+        let mut schemes = self.algorithms.supported_schemes();
+        // P-521 is always offered, so that the server sends its certificate, and the error can name the missing feature.
+        if !schemes.contains(&SignatureScheme::ECDSA_NISTP521_SHA512) {
+            schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
+        }
+        schemes.extend(algorithms::of_pss_keys());
+        schemes
     }
 }
 
@@ -358,6 +396,22 @@ mod tests {
     use rustls::pki_types::pem::PemObject;
 
     use super::*;
+
+    #[test]
+    fn key_on_p521_is_reported_if_no_algorithm_supports_it() {
+        let provider = Arc::new(crate::tls::provider::select().unwrap());
+        let verifier = Verifier::new(None, false, &provider).unwrap();
+        let verify = |pem: &[u8]| {
+            let (cert, host) =
+                (CertificateDer::from_pem_slice(pem).unwrap(), "db.example".try_into().unwrap());
+            verifier.verify_server_cert(&cert, &[], &host, &[], UnixTime::now())
+        };
+
+        let error = verify(include_bytes!("../../tests/tls/fixtures/p521.crt")).unwrap_err();
+
+        assert!(matches!(&error, rustls::Error::Other(other) if other.0.is::<NoP521>()), "{error}");
+        verify(include_bytes!("../../tests/tls/fixtures/manual-self.crt")).unwrap();
+    }
 
     #[test]
     fn authorities_may_have_keys_on_p521_and_for_rsa_pss() {

@@ -1,13 +1,11 @@
 //! Connection options: libpq's parameters, and the limits of this library.
 
 use std::fmt;
-use std::sync::Once;
 use std::time::Duration;
 
 use vtq_connect::Options;
 
 use crate::error::{Error, Result};
-use crate::events::log_event;
 
 /// Connection options: libpq's parameters, and this library's pool size and timeouts.
 ///
@@ -34,35 +32,17 @@ pub struct ConnectOptions {
     pub(super) statement_limit: Duration,
 }
 
-impl Default for ConnectOptions {
-    fn default() -> Self {
-        Self {
-            dial: Options::default(),
-            pool_size: None,
-            pool_timeout: Duration::from_secs(30),
-            statement_limit: Duration::from_secs(30),
-        }
-    }
-}
-
 impl ConnectOptions {
-    /// Parses a connection string: a URL, or a list of `keyword=value`. Environment variables are not read.
+    /// Parses a connection string: a URL, or a list of `keyword=value`. As in `psql`, libpq's environment variables supply
+    /// what it lacks.
     ///
     /// # Errors
-    /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig). The text never quotes the string.
+    /// As [`from_env`](Self::from_env), or if the string is invalid. The text never quotes the string.
     pub fn from_url(url: &str) -> Result<Self> {
-        Ok(Self { dial: Options::from_url(url).map_err(Error::from_connect)?, ..Self::default() })
+        Self::of(Options::from_url(url).and_then(Options::with_env))
     }
 
     /// Reads libpq's environment variables: `PGHOST`, `PGUSER`, `PGPASSWORD`, `PGSSLMODE` and so on.
-    ///
-    /// # Errors
-    /// As [`with_env`](Self::with_env).
-    pub fn from_env() -> Result<Self> {
-        Self::default().with_env()
-    }
-
-    /// Fills each parameter that is still unset from libpq's environment variables.
     ///
     /// If no password is set, each new connection looks it up in `PGPASSFILE` or `~/.pgpass`. As in libpq, the file is
     /// ignored if other users can read it.
@@ -70,8 +50,23 @@ impl ConnectOptions {
     /// # Errors
     /// [`ErrorKind::InvalidConfig`](crate::ErrorKind::InvalidConfig) if a variable is invalid, or is unsupported and
     /// unsafe to ignore, such as `PGREQUIREAUTH`.
-    pub fn with_env(self) -> Result<Self> {
-        Ok(Self { dial: self.dial.with_env().map_err(Error::from_connect)?, ..self })
+    pub fn from_env() -> Result<Self> {
+        Self::of(Options::default().with_env())
+    }
+
+    /// For the servers that `vtq demo` and `vtq dev` start. The environment describes another server, and is not read.
+    #[doc(hidden)]
+    pub fn of_own_server(url: &str) -> Result<Self> {
+        Self::of(Options::from_url(url))
+    }
+
+    fn of(dial: Result<Options, vtq_connect::Error>) -> Result<Self> {
+        Ok(Self {
+            dial: dial.map_err(Error::from_connect)?,
+            pool_size: None,
+            pool_timeout: Duration::from_secs(30),
+            statement_limit: Duration::from_secs(30),
+        })
     }
 
     /// Sets one libpq parameter by its name, such as `dbname` or `sslrootcert`; an empty value unsets it.
@@ -133,14 +128,6 @@ impl ConnectOptions {
     /// Returns the database URL without the password: `postgres://user@host:5432/db`.
     pub fn redacted(&self) -> String {
         self.dial.redacted()
-    }
-
-    /// Warns once per process if `PGSSLMODE` asks for more protection than the connections get.
-    pub(super) fn warn_of_ignored_sslmode(&self) {
-        static WARNED: Once = Once::new();
-        if let Some(sslmode) = self.dial.ignored_sslmode() {
-            WARNED.call_once(|| log_event!(module_path!(), SSLMODE_IGNORED, sslmode));
-        }
     }
 }
 

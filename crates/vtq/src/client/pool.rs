@@ -96,7 +96,6 @@ impl ConnectOptions {
             return Err(Error::config("`pool_size` must be at least 1, but is 0"));
         }
         let dialer = self.dial.dialer().map_err(Error::from_connect)?;
-        self.warn_of_ignored_sslmode();
         Ok(Vtq::new(self, dialer))
     }
 }

@@ -18,9 +18,11 @@ impl Vtq {
     /// of the queue's owner. If your application's role only has worker privileges, call it during deployment, together
     /// with `migrate`.
     ///
-    /// If it replaces a stored value, such as an operator's, it logs a warning with both values. The job types of a queue
-    /// share its options, so declare one type's own options in [`Job::send_defaults`].
+    /// If it replaces a stored value, such as an operator's, it logs a warning with both values.
     ///
+    /// # Errors
+    /// [`ErrorKind::InvalidArgument`] if this process has created the queue for a type with another value of an option.
+    /// Declare one type's own options in [`Job::send_defaults`].
     /// # SQL
     /// `vtq.create_queue`, `vtq.set_queue`
     pub async fn create<J: Job>(&self) -> Result<Created> {
@@ -29,6 +31,8 @@ impl Vtq {
         if options.0.is_empty() {
             return queue.create_or_update(&options).await;
         }
+        let job = std::any::type_name::<J>();
+        declared::record(self.redacted(), J::QUEUE, job, &options)?;
         let manifest = json!({"queues": [{"name": J::QUEUE, "options": options.0}]});
         let stored = self.declarations(&manifest).await;
         // An unavailable database would delay the next statement as long again.
@@ -38,8 +42,6 @@ impl Vtq {
             return Err(error.copy());
         }
         let created = queue.create_or_update(&options).await?;
-        let job = std::any::type_name::<J>();
-        declared::record(J::QUEUE, job, &options);
         if let Err(error) = self.report_changes(job, stored).await {
             log_event!(module_path!(), STATEMENT_FAILED, queue = J::QUEUE, error = chain(&error);
                 "cannot compare the options of `{job}` with the stored ones");

@@ -7,7 +7,11 @@ use crate::queue::send::Keys;
 /// A key applies to the whole queue. To keep job types apart, start it with the type's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[must_use]
-pub struct JobKeys(pub(super) Keys);
+pub struct JobKeys {
+    pub(super) keys: Keys,
+    /// Whether it comes from a type that does not implement `job_keys`.
+    pub(super) is_undeclared: bool,
+}
 
 impl JobKeys {
     /// Creates an empty set of keys.
@@ -15,22 +19,26 @@ impl JobKeys {
         Self::default()
     }
 
+    pub(super) fn undeclared() -> Self {
+        Self { is_undeclared: true, ..Self::default() }
+    }
+
     /// Prevents duplicates; see [`SendOptions::unique_key`](crate::SendOptions::unique_key).
     pub fn unique(mut self, key: impl Into<String>) -> Self {
-        self.0.unique = Some(key.into());
+        self.keys.unique = Some(key.into());
         self
     }
 
     /// Runs the jobs with this key in order; see [`SendOptions::group_key`](crate::SendOptions::group_key).
     pub fn group(mut self, key: impl Into<String>) -> Self {
-        self.0.group = Some(key.into());
+        self.keys.group = Some(key.into());
         self
     }
 
     /// Limits the concurrency of the jobs with this key; see
     /// [`SendOptions::exclusive_key`](crate::SendOptions::exclusive_key).
     pub fn exclusive(mut self, key: impl Into<String>) -> Self {
-        self.0.exclusive = Some(key.into());
+        self.keys.exclusive = Some(key.into());
         self
     }
 }

@@ -4,7 +4,7 @@ use std::any::type_name;
 use std::borrow::Cow;
 use std::slice::from_ref;
 
-use super::{Job, kindless};
+use super::{Job, kindless, published};
 use crate::error::{Error, Result};
 use crate::message::KIND_HEADER;
 use crate::queue::send::description::given_options;
@@ -50,7 +50,7 @@ impl Sender {
     pub(crate) fn options<J: Job>(self, job: Option<&J>) -> Result<SendOptions> {
         kindless::note(J::QUEUE, J::KIND);
         let mut options = defaults_without_result::<J>();
-        options.keys = job.map_or_else(Keys::default, |job| job.job_keys().0).or(options.keys);
+        options.keys = job.map_or_else(Keys::default, |job| job.job_keys().keys).or(options.keys);
         if options.keys.unique.is_none() {
             options.remove_unique_options();
         }
@@ -64,6 +64,9 @@ impl Sender {
                 self.name(),
                 accepted.join(", ")
             )));
+        }
+        if matches!(self, Self::Subscription) {
+            published::check_type::<J>()?;
         }
         Ok(options)
     }
@@ -94,7 +97,7 @@ fn defaults_without_result<J: Job>() -> SendOptions {
 
 fn message<J: Job>(job: &J, given: &SendOptions) -> Result<Outgoing> {
     // A message's own keys would take precedence over the call's.
-    Ok(Outgoing { keys: job.job_keys().0.except(&given.keys), ..Outgoing::new(job)? })
+    Ok(Outgoing { keys: job.job_keys().keys.except(&given.keys), ..Outgoing::new(job)? })
 }
 
 fn messages<J: Job>(jobs: &[J], given: &SendOptions) -> Result<Vec<Outgoing>> {

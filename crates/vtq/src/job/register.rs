@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use super::{Job, kindless};
+use super::{Job, kindless, published};
 use crate::admin::dead_letters::DeadLetterDetail;
 use crate::message::{Message, payload};
 use crate::worker::{Capsule, Context, Handler, IntoOutcome, Outcome, WorkerBuilder, typed};
@@ -51,9 +51,14 @@ struct JobHandler<J: Job> {
 
 impl<J: Job> Handler for JobHandler<J> {
     async fn handle(&self, message: Message, context: Context) -> Outcome {
-        match typed::<J>(message, context) {
-            Ok((job, context)) => job.run(&self.state, context).await.into_outcome(),
-            Err(outcome) => outcome,
+        let is_published = message.topic().is_some();
+        let (job, context) = match typed::<J>(message, context) {
+            Ok(decoded) => decoded,
+            Err(outcome) => return outcome,
+        };
+        if is_published && let Err(failure) = published::check_job(&job) {
+            return Outcome::Failed(failure);
         }
+        job.run(&self.state, context).await.into_outcome()
     }
 }

@@ -35,6 +35,7 @@ const KEEP_RESULT: Duration = Duration::from_secs(86_400);
 ///
 /// impl JobWithResult for CountWords {
 ///     const QUEUE: &'static str = "texts";
+///     const KIND: Option<&'static str> = Some("count_words");
 ///     type State = ();
 ///     type Output = usize;
 ///
@@ -56,6 +57,7 @@ const KEEP_RESULT: Duration = Duration::from_secs(86_400);
 /// # struct CountWords { text: String }
 /// # impl JobWithResult for CountWords {
 /// #     const QUEUE: &'static str = "texts";
+/// #     const KIND: Option<&'static str> = Some("count_words");
 /// #     type State = ();
 /// #     type Output = usize;
 /// #     async fn compute(self, _: &(), _: Context) -> Result<usize, Failure> { Ok(0) }
@@ -72,6 +74,7 @@ const KEEP_RESULT: Duration = Duration::from_secs(86_400);
 /// # struct CountWords { text: String }
 /// impl JobWithResult for CountWords {
 /// #   const QUEUE: &'static str = "texts";
+/// #   const KIND: Option<&'static str> = Some("count_words");
 /// #   type State = ();
 ///     type Output = usize;
 ///
@@ -85,7 +88,7 @@ pub trait JobWithResult: Serialize + DeserializeOwned + Send + Sync + 'static {
     const QUEUE: &'static str;
 
     /// As [`Job::KIND`].
-    const KIND: Option<&'static str> = None;
+    const KIND: Option<&'static str>;
 
     /// As [`Job::State`].
     type State: Send + Sync + 'static;
@@ -105,7 +108,7 @@ pub trait JobWithResult: Serialize + DeserializeOwned + Send + Sync + 'static {
 
     /// As [`Job::job_keys`].
     fn job_keys(&self) -> JobKeys {
-        JobKeys::new()
+        JobKeys::undeclared()
     }
 
     /// Processes the job as [`Job::run`] does, and returns its result.
@@ -142,7 +145,7 @@ impl<J: JobWithResult> Job for J {
         let (record, wants_result) = (context.record.clone(), context.wants_result());
         record.output().owes_result = wants_result;
         // A sender that finds the unique key taken can ask for the result while the job runs.
-        let may_be_wanted = wants_result || JobWithResult::job_keys(&self).0.unique.is_some();
+        let may_be_wanted = wants_result || JobWithResult::job_keys(&self).keys.unique.is_some();
         let output = self.compute(state, context).await?;
         if may_be_wanted {
             let result = Box::new(HandlerResult::of(&output));
@@ -156,9 +159,6 @@ impl<J: JobWithResult> Job for J {
 impl Vtq {
     /// Enqueues a job, and waits for its result.
     ///
-    /// For the error of a job that fails, call [`enqueue`](Self::enqueue) and
-    /// [`Queue::wait_for_result`](crate::Queue::wait_for_result) instead.
-    ///
     /// # Errors
     /// As [`enqueue`](Self::enqueue) and [`wait_for_result`](Self::wait_for_result).
     /// # Cancel safety
@@ -170,8 +170,6 @@ impl Vtq {
 
     /// Waits until a job has ended, and returns its result. Commit the job's transaction first. The call does not check
     /// that the ID belongs to a job of this type.
-    ///
-    /// For the error of a job that has failed, use [`Queue::wait_for_result`](crate::Queue::wait_for_result).
     ///
     /// # Errors
     /// As [`JobResult::value`](crate::results::JobResult::value). After a timeout, the job continues.

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use super::{precision, reorder};
+use super::{finite, precision, reorder};
 use crate::error::{Error, Result};
 
 /// The maximum size of a message's payload or headers, as JSON text.
@@ -27,9 +27,23 @@ pub(crate) type RawObject<'a> = BTreeMap<String, &'a RawValue>;
 
 /// Writes a value as JSON and checks it.
 pub(crate) fn encode(what: &str, value: &(impl Serialize + ?Sized)) -> Result<String> {
+    let text = write(what, value)?;
+    check(what, &text)?;
+    Ok(text)
+}
+
+/// Writes a value as JSON, which `jsonb` may be unable to store.
+pub(crate) fn write(what: &str, value: &(impl Serialize + ?Sized)) -> Result<String> {
     let text = serde_json::to_string(value)
         .map_err(|error| Error::payload(format!("{what} cannot be written as JSON: {error}")))?;
-    check(what, &text)?;
+    if text.contains("null")
+        && let Some((number, field)) = finite::first_other(value)
+    {
+        let place = field.map(|name| format!(" in the field `{name}`")).unwrap_or_default();
+        return Err(Error::payload(format!(
+            "{what} contains {number}{place}, but JSON has only finite numbers"
+        )));
+    }
     Ok(text)
 }
 

@@ -4,7 +4,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Number, Value};
 
 const ADVICE: &str = ". The cause is serde_json's feature `arbitrary_precision`, with which a float in a tagged, \
-    untagged or flattened type does not parse. Set `default-features = false` for vtq and vtq-web; \
+    untagged or flattened type does not parse. \
     `cargo tree -e features -i serde_json` shows which crates enable it";
 
 /// Returns the sentence to append to the error for a text that is not a `T`. It is empty if the error has another cause.

@@ -68,8 +68,13 @@ pub enum StepRequest {
         name: String,
         #[debug(skip)]
         children: String,
-        /// Identifies the list of children. A load returns it.
+        /// A hash of each child, separated by spaces. A load returns it.
         digest: Option<String>,
+    },
+    /// Asks for the outcomes of children, arranged for the list whose digest is in `value`.
+    Pair {
+        name: String,
+        value: String,
     },
     /// A step with attempts is about to call its function. `value` has its options.
     Try {
@@ -120,6 +125,7 @@ impl StepRequest {
             Self::Load => ("load", None, None),
             Self::Save { name, value } => ("save", Some(name), Some(value)),
             Self::Start { name, children, .. } => ("start", Some(name), Some(children)),
+            Self::Pair { name, value } => ("pair", Some(name), Some(value)),
             Self::Try { name, value } => ("try", Some(name), Some(value)),
             Self::Tried { name, value } => ("tried", Some(name), Some(value)),
             Self::Cancel { name } => ("cancel", Some(name), None),

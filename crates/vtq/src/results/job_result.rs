@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio_postgres::Row;
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, quoted};
 use crate::message::{MessageId, payload};
 use crate::sql::call::column;
 use crate::sql::wire::RawJson;
@@ -101,7 +101,8 @@ impl JobResult {
     ///
     /// # Errors
     /// [`ErrorKind::Timeout`] if the message is pending, [`ErrorKind::Refused`] if it has ended but is not done, and
-    /// [`ErrorKind::InvalidPayload`] if the result does not match the type.
+    /// [`ErrorKind::InvalidPayload`] if the result does not match the type. The error for a dead letter names the class and
+    /// the code of its last error, and has its [message](Error::job_message).
     pub fn value<T: DeserializeOwned>(&self) -> Result<T> {
         let id = self.msg_id;
         match self.state {
@@ -112,10 +113,15 @@ impl JobResult {
             ResultState::Pending => {
                 Err(Error::new(ErrorKind::Timeout, format!("message {id} has no result yet: it is pending")))
             }
-            state => Err(Error::new(
-                ErrorKind::Refused,
-                format!("message {id} has no result: its state is {}", state.as_str()),
-            )),
+            state => {
+                let named = [("class", &self.error_class), ("code", &self.error_code)];
+                let details: String = named
+                    .into_iter()
+                    .filter_map(|(name, value)| Some(format!(", error {name} {}", quoted(value.as_ref()?))))
+                    .collect();
+                let text = format!("message {id} has no result: its state is {}{details}", state.as_str());
+                Err(Error::new(ErrorKind::Refused, text).with_job_message(self.error_message.clone()))
+            }
         }
     }
 

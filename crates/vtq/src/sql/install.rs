@@ -260,6 +260,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._taken
 pub(super) const HAS_HOLDS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._declaration') AND a.attname = 'replaced')";
 
+/// Whether migration 27 has run.
+pub(super) const HAS_WORKER_KINDS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worker') AND a.attname = 'kinds')";
+
 /// Whether migration 23 has run.
 pub(super) const HAS_FLOORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._low_water') AND a.attname = 'floor_series')";

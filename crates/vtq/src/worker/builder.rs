@@ -22,6 +22,7 @@ use crate::worker::handler::outcome::Outcome;
 use crate::worker::handler::remote::Readiness;
 use crate::worker::handler::{AnyHandler, Handler};
 use crate::worker::log::Events;
+use crate::worker::other_kinds::QueueKinds;
 use crate::worker::pattern::QueuePattern;
 
 /// The cap on timeouts. `Duration::MAX` would overflow an `Instant`, but 100 years does not.
@@ -41,6 +42,8 @@ pub struct Capsule {
     pub(super) handler: Arc<dyn AnyHandler>,
     /// The job types that the handler dispatches to. It is empty for any other handler.
     pub(super) jobs: Kinds,
+    /// What other workers learn about its jobs.
+    pub(super) kinds: Vec<QueueKinds>,
     has_custom_concurrency: bool,
 }
 
@@ -63,6 +66,7 @@ impl Capsule {
             availability: Availability::default(),
             handler: Arc::new(handler),
             jobs: Kinds::default(),
+            kinds: Vec::new(),
             has_custom_concurrency: false,
         }
     }
@@ -102,10 +106,22 @@ impl Capsule {
         self
     }
 
+    /// Declares the kinds that the handler has for each queue or pattern. For `vtq start`.
+    #[doc(hidden)]
+    pub fn kinds(mut self, kinds: Vec<(QueuePattern, Vec<String>)>) -> Self {
+        let entry = |(queue, kinds): (QueuePattern, Vec<String>)| QueueKinds {
+            name: queue.to_string(),
+            kinds: kinds.into_iter().map(Some).collect(),
+        };
+        self.kinds = kinds.into_iter().map(entry).collect();
+        self
+    }
+
     /// Creates a worker pool for one job type.
     pub(crate) fn of_job(queue: &str, kind: Option<&'static str>, handler: impl Handler) -> Self {
         let jobs = Kinds::of(kind, handler);
-        Self { jobs: jobs.clone(), ..Self::new([queue], jobs) }
+        let kinds = vec![QueueKinds { name: queue.to_owned(), kinds: vec![kind.map(str::to_owned)] }];
+        Self { jobs: jobs.clone(), kinds, ..Self::new([queue], jobs) }
     }
 
     /// Returns whether both pools run job types of the same queue.
@@ -118,6 +134,7 @@ impl Capsule {
             (self.concurrency, self.has_custom_concurrency) = (other.concurrency, true);
         }
         self.jobs.types.extend(other.jobs.types);
+        self.kinds.extend(other.kinds);
         self.handler = Arc::new(self.jobs.clone());
     }
 

@@ -24,6 +24,7 @@ mod log;
 mod maintain;
 mod mutex;
 mod notice;
+mod other_kinds;
 mod panic;
 mod pattern;
 mod plans;

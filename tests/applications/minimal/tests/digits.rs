@@ -36,6 +36,7 @@ enum Resize {
 
 impl Job for Resize {
     const QUEUE: &'static str = "q";
+    const KIND: Option<&'static str> = None;
     type State = ();
 
     async fn run(self, (): &(), _: Context) -> Result<(), Failure> {

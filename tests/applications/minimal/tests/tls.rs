@@ -9,9 +9,13 @@ use vtq_dev::{Cluster, StopMode};
 
 /// Starts a server that accepts both plaintext and TLS, up to this version.
 fn server(max_version: &str) -> Cluster {
+    server_with_key(max_version, "rsa:2048")
+}
+
+fn server_with_key(max_version: &str, key: &str) -> Cluster {
     let mut cluster = Cluster::builder().fetch_if_missing().start().unwrap();
     let data = cluster.data_dir();
-    let arguments = "req -x509 -newkey rsa:2048 -nodes -subj /CN=db -keyout server.key -out server.crt";
+    let arguments = format!("req -x509 -newkey {key} -nodes -subj /CN=db -keyout server.key -out server.crt");
     let made = Command::new("openssl").args(arguments.split(' ')).current_dir(&data).output().unwrap();
     assert!(made.status.success(), "{made:?}");
     for name in ["server.key", "server.crt"] {
@@ -46,18 +50,29 @@ async fn missing_provider_is_named_and_never_leads_to_plaintext() {
 }
 
 #[cfg(not(feature = "own-tls"))]
+fn run_readme(cluster: &Cluster, mode: &str) -> std::process::Output {
+    let program = std::env::var("README_PROGRAM").expect("tests/applications/check builds the program");
+    Command::new(program).env("DATABASE_URL", cluster.url()).env("PGSSLMODE", mode).output().unwrap()
+}
+
+#[cfg(not(feature = "own-tls"))]
 #[test]
 fn program_of_the_readme_runs_its_job_over_tls() {
-    let cluster = server("TLSv1.2");
-    let program = std::env::var("README_PROGRAM").expect("tests/applications/check builds the program");
-
-    let output = Command::new(program)
-        .env("DATABASE_URL", cluster.url())
-        .env("PGSSLMODE", "require")
-        .output()
-        .unwrap();
+    let output = run_readme(&server("TLSv1.2"), "require");
 
     assert_eq!(String::from_utf8_lossy(&output.stdout), "Welcome, ann@example.com\n", "{output:?}");
+}
+
+#[cfg(not(feature = "own-tls"))]
+#[test]
+fn missing_p521_is_named_and_never_leads_to_plaintext() {
+    let cluster = server_with_key("TLSv1.3", "ec -pkeyopt ec_paramgen_curve:secp521r1");
+
+    for mode in ["prefer", "require"] {
+        let output = run_readme(&cluster, mode);
+
+        assert!(String::from_utf8_lossy(&output.stderr).contains("feature `p521`"), "{mode}: {output:?}");
+    }
 }
 
 #[cfg(feature = "own-tls")]

@@ -17,7 +17,7 @@ from django.utils.module_loading import import_string
 from .. import App, Context, Failure, _engine
 from .._job import AnyJob
 from .._middleware import Middleware
-from . import _checks, _connections, _database, _discovery, _execution, _options, _results, _tasks
+from . import _checks, _connections, _database, _discovery, _execution, _options, _result_ids, _results, _tasks
 from ._tasks import backends, framework
 
 _OPTIONS = ("app", "database", "keep_result", "queues")
@@ -27,12 +27,27 @@ _DATABASE_ARGUMENTS = {"host", "database", "dbname", "service"}
 _queues: set[tuple[str, str]] = set()
 
 
+def _range(priorities: object) -> list[int] | None:
+    """Returns the ends of a range of priorities, the largest first."""
+    ends = re.fullmatch(r"\s*(-?\d+)\s*\.\.\s*(-?\d+)\s*", priorities) if isinstance(priorities, str) else None
+    return sorted(map(int, ends.groups()), reverse=True) if ends else None
+
+
 def _declares(priorities: str | Iterable[int], priority: int) -> bool:
     """Whether a list or a range of priorities has this one. The migration reports a value that is not valid."""
-    if isinstance(priorities, str) and (ends := re.fullmatch(r"\s*(-?\d+)\s*\.\.\s*(-?\d+)\s*", priorities)):
-        lowest, highest = sorted(map(int, ends.groups()))
-        return lowest <= priority <= highest
+    if ends := _range(priorities):
+        return ends[0] >= priority >= ends[1]
     return isinstance(priorities, str) or priority in priorities
+
+
+def _largest_first(options: dict[str, Any]) -> dict[str, Any]:
+    """A queue delivers its priorities in their declared order, but Django requires that a larger one runs first."""
+    priorities = options.get("priorities")
+    if ends := _range(priorities):
+        return options | {"priorities": f"{ends[0]}..{ends[1]}"}
+    if isinstance(priorities, list | tuple | range) and all(isinstance(level, int) for level in priorities):
+        return options | {"priorities": sorted(priorities, reverse=True)}
+    return options
 
 
 class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
@@ -52,6 +67,8 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         self._queue_options: dict[str, dict[str, Any]] = self.options.get("queues", {})
         self._keep_result = self.options.get("keep_result")
         self.supports_get_result = bool(self._keep_result)
+        # Reports a missing SECRET_KEY before any task is enqueued.
+        _result_ids.secrets(self.supports_get_result)
 
     @property
     def task_class(self) -> Any:
@@ -81,7 +98,7 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         self.validate_task(task)
         sent = _results.header(task)
         record = {"args": args, "kwargs": kwargs, "status": "READY", "attempts": 0, "sent": sent}
-        result = _results.build(task, self.alias, "", record)
+        result = _results.build(task, self.alias, "", "", record)
         options = _options.for_call(task, result.args, result.kwargs)
         headers = app._hooks.headers() if (app := self._configured_app()) else {}
         options.update({"keep_result": self._keep_result, "headers": {**headers, _results.HEADER: sent}})
@@ -89,7 +106,7 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
             options.update({"visible_at": task.run_after.astimezone(), "delay": None})
         job = sender(task.queue_name, task.module_path).using(**options)
         msg_id = job.enqueue(db.connections[self.database], result.args, result.kwargs)
-        _results.update(result, id=f"{task.queue_name}/{msg_id}", task=task)
+        _results.update(result, id=self._result_id(task.queue_name, msg_id), task=task)
         if msg_id.outcome != "skipped":
             _tasks.package_of(task).signals.task_enqueued.send(type(self), task_result=result)
             return result
@@ -97,20 +114,21 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         stored = _results.read(self.database, task.queue_name, msg_id) if self.supports_get_result else None
         holder = msg_id._kind or (stored or {}).get("task", task.module_path)
         if holder != task.module_path:
-            return _results.skipped(result, holder)
-        return result if stored is None else _results.build(task, self.alias, result.id, stored)
+            # No message has the ID 0.
+            return _results.skipped(result, self._result_id(task.queue_name, 0), holder, msg_id)
+        return result if stored is None else _results.build(task, self.alias, task.queue_name, result.id, stored)
 
     def get_result(self, result_id: str) -> Any:
         if not self.supports_get_result:
             raise NotImplementedError(f"the task backend {self.alias!r} stores no results: set OPTIONS['keep_result']")
-        parts = re.fullmatch(rf"({_checks.QUEUE_NAME})/([0-9]{{1,18}})", str(result_id))
         does_not_exist = _tasks.creator_of(self).TaskResultDoesNotExist
-        if not parts or (self.queues and parts[1] not in self.queues):
+        if (found := _result_ids.find(self.database, self.queues, str(result_id))) is None:
             raise does_not_exist(result_id)
-        record = _results.read(self.database, parts[1], int(parts[2]))
+        queue, msg_id = found
+        record = _results.read(self.database, queue, msg_id)
         if record is None or (task := _discovery.find(record.get("task"))) is None:
             raise does_not_exist(result_id)
-        return _results.build(task, self.alias, result_id, record)
+        return _results.build(task, self.alias, queue, result_id, record)
 
     def app(self, patterns: Iterable[str] = ()) -> App:
         """Returns an app with the tasks that have been imported, including each application's `tasks` module.
@@ -122,12 +140,16 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         names = self.queues or {queue for alias, queue in _queues if alias == self.alias}
         queues = sorted({*names, *self._queue_options})
         for queue in queues:
-            app._queue_options[queue] = {**app._queue_options.get(queue, {}), **self._queue_options.get(queue, {})}
+            own = _largest_first(self._queue_options.get(queue, {}))
+            app._queue_options[queue] = {**app._queue_options.get(queue, {}), **own}
         app.on_error(_connections.around_hook(self._report_failure))
         # Task.using can send a task to any queue.
         app._discover = self._definer(app, [*queues, *dict.fromkeys(patterns)])
         app._discover(None)
         return app
+
+    def _result_id(self, queue: str, msg_id: int) -> str:
+        return _result_ids.of(self.database, queue, msg_id, _result_ids.secrets(self.supports_get_result)[0])
 
     def _definer(self, app: App, queues: list[str]) -> Callable[[str | None], None]:
         """Returns a function that imports a task by its path, and defines a job for each task that lacks one."""

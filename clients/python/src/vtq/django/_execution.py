@@ -28,6 +28,8 @@ class _Backend(Protocol):
     database: str
     supports_get_result: bool
 
+    def _result_id(self, queue: str, msg_id: int) -> str: ...
+
 
 def handler(backend: _Backend, task: Any) -> Callable[..., Any]:
     base, signals = package_of(task).base, package_of(task).signals
@@ -96,7 +98,8 @@ def _running_result(backend: _Backend, task: Any, ctx: Context, args: list[Any],
         "sent": ctx.headers.get(_results.HEADER),
         "deliveries": _deliveries(backend, ctx),
     }
-    return _results.build(task, backend.alias, f"{ctx.queue}/{ctx.msg_id}", record)
+    result_id = backend._result_id(ctx.queue, ctx.msg_id)
+    return _results.build(task, backend.alias, ctx.queue, result_id, record)
 
 
 def _deliveries(backend: _Backend, ctx: Context) -> list[Record]:

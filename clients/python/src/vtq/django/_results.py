@@ -83,7 +83,7 @@ def now() -> str:
     return datetime.now(UTC).isoformat()
 
 
-def build(task: Any, backend: str, result_id: str, record: Record) -> Any:
+def build(task: Any, backend: str, queue: str, result_id: str, record: Record) -> Any:
     """Returns a `TaskResult`. The queue, priority and `run_after` of its task are those that the sender has chosen."""
     base, sent = package_of(task).base, record.get("sent") or {}
     attempts = [delivery for delivery in record.get("deliveries", ()) if delivery["outcome"] in _ATTEMPTS]
@@ -93,7 +93,7 @@ def build(task: Any, backend: str, result_id: str, record: Record) -> Any:
     if record["status"] != "SUCCESSFUL":
         workers += [attempt.get("worker") or "unknown" for attempt in attempts]
     result = base.TaskResult(
-        task=_as_sent(task, backend, result_id.partition("/")[0], sent),
+        task=_as_sent(task, backend, queue, sent),
         id=result_id,
         status=base.TaskResultStatus(record["status"]),
         args=record["args"],
@@ -113,13 +113,14 @@ def build(task: Any, backend: str, result_id: str, record: Record) -> Any:
     return result
 
 
-def skipped(result: Any, holder: str | None) -> Any:
-    """Marks a task that will never run, because another kind of job has its unique key. No message has the ID 0."""
+def skipped(result: Any, result_id: str, holder: str | None, holder_id: int) -> Any:
+    """Marks a task that will never run, because another kind of job has its unique key."""
     base = package_of(result.task).base
-    text = f"the task was not enqueued, because a job of the kind {holder} ({result.id}) has its unique key"
+    other = f"{holder} ({result.task.queue_name}/{holder_id:d})"
+    text = f"the task was not enqueued, because a job of the kind {other} has its unique key"
     text += ": begin each key with the name of its task"
     result.errors.append(_error(base, {"error_code": "vtq.ResultError", "error_message": text}))
-    update(result, id=f"{result.task.queue_name}/0", status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
+    update(result, id=result_id, status=base.TaskResultStatus.FAILED, finished_at=timezone.now())
     return result
 
 

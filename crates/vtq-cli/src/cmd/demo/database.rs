@@ -79,7 +79,10 @@ impl Database {
             (vtq, None)
         } else {
             let Some(cluster) = start(progress, signals).await? else { return Ok(None) };
-            (ConnectOptions::from_url(&cluster.socket_url_for(DATABASE))?.connect().await?, Some(cluster))
+            (
+                ConnectOptions::of_own_server(&cluster.socket_url_for(DATABASE))?.connect().await?,
+                Some(cluster),
+            )
         };
         Ok(Some(Self { queue: vtq.queue(QUEUE)?, vtq, cluster, has_made_queue: false }))
     }

@@ -23,7 +23,7 @@ pub(super) async fn prepare(project: &Project, session: &Session) -> anyhow::Res
     })?;
     warn_of_missing_time_zones(&client).await;
     create(client).await.context("cannot create the development database")?;
-    let vtq = ConnectOptions::from_url(&session.url_for(NAME))?.param("sslmode", "disable")?.lazy()?;
+    let vtq = ConnectOptions::of_own_server(&session.url_for(NAME))?.param("sslmode", "disable")?.lazy()?;
     vtq.migrate().await.context("cannot install vtq in the development database")?;
     Ok(vtq)
 }

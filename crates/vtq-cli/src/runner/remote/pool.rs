@@ -31,7 +31,10 @@ const MAX_UNSTARTED: usize = 10_000;
 #[derive(Debug, Clone)]
 pub(in crate::runner) struct Pool {
     remote: Remote,
-    queues: Vec<QueuePattern>,
+    /// The kinds of the first manifest, for each queue or pattern.
+    kinds: Arc<[(QueuePattern, Vec<String>)]>,
+    /// Whether the pool reads every queue, and so may get the messages of other programs.
+    reads_all: bool,
     /// Whether a process is also asked to run the kinds that its manifest lacks.
     finds_kinds: bool,
     /// Whether a message without a kind has run as the only kind of its queue.
@@ -70,7 +73,10 @@ impl Pool {
         let finds_kinds = manifest.worker.finds_kinds;
         Ok(Self {
             remote: remote.clone(),
-            queues: kinds.into_iter().map(|(queue, _)| queue).collect(),
+            reads_all: finds_kinds
+                && kinds.iter().any(|(queue, _)| is_any(queue))
+                && spec.queues.iter().any(is_any),
+            kinds: kinds.into(),
             finds_kinds,
             has_assumed_kind: Arc::default(),
             defer: args.defer,
@@ -90,7 +96,12 @@ impl Pool {
 
     /// The queues and patterns for which the application defines jobs.
     pub(in crate::runner) fn queues(&self) -> Vec<QueuePattern> {
-        self.queues.clone()
+        self.kinds.iter().map(|(queue, _)| queue.clone()).collect()
+    }
+
+    /// The kinds that keep other workers from assuming theirs. A process that takes any queue cannot tell which are its own.
+    pub(in crate::runner) fn own_kinds(&self) -> Vec<(QueuePattern, Vec<String>)> {
+        self.kinds.iter().filter(|(queue, _)| !(self.finds_kinds && is_any(queue))).cloned().collect()
     }
 
     pub(in crate::runner) fn location(&self) -> Location {
@@ -98,6 +109,10 @@ impl Pool {
     }
 
     pub(in crate::runner) async fn run(&self, message: Message, context: &Context) -> RunResult {
+        let refusal = match message.is_without_kind() {
+            true => Box::pin(self.check_assumed_kind(&message, context)).await.err(),
+            false => None,
+        };
         let (target, kept) = match self.prepare(&message, context).await {
             Some(prepared) => prepared,
             None => {
@@ -107,7 +122,7 @@ impl Pool {
             }
         };
         let sent = self.remote.dispatch(target, self.limit, |process, id, limit| {
-            self.send(process, id, limit, message, context)
+            self.send(process, id, limit, message, refusal, context)
         });
         // The call keeps the process from here on, but only until it is stuck.
         drop(kept);
@@ -117,15 +132,24 @@ impl Pool {
         let Some(sent) = sent else {
             self.remote.report_outcome(attempt, context, None).await;
             return match unknown {
-                Some(unknown) => without_handler(unknown, context).await,
+                Some(unknown) => without_handler(unknown, self.reads_all, context).await,
                 None => released("no handler process is ready"),
             };
         };
         let ended = self.follow(Run { sent, is_reported: false }, attempt, context).await;
-        let is_unknown = matches!(&ended.outcome, Outcome::Failed(failure) if failure.error_class() == Some("UnknownKind"));
-        match unknown.filter(|_| is_unknown) {
-            Some(unknown) => without_handler(unknown, context).await,
+        let class = if let Outcome::Failed(failure) = &ended.outcome { failure.error_class() } else { None };
+        let is_foreign = class == Some("ForeignMessage");
+        match unknown.filter(|_| is_foreign || class == Some("UnknownKind")) {
+            Some(unknown) => without_handler(unknown, is_foreign && self.reads_all, context).await,
             None => ended,
+        }
+    }
+
+    /// Checks that a message without a kind may run as the only job of its queue, if there is only one.
+    async fn check_assumed_kind(&self, message: &Message, context: &Context) -> Result<(), Outcome> {
+        match kinds_of(&self.kinds, context)[..] {
+            [only] => context.check_assumed_kind(message, only).await,
+            _ => Ok(()),
         }
     }
 
@@ -159,13 +183,12 @@ impl Pool {
         id: u64,
         limit: Option<Limit>,
         message: Message,
+        refusal: Option<Outcome>,
         context: &Context,
     ) -> Dispatched {
-        let of_queue = process.kinds.iter().filter(|(queue, _)| queue.matches(context.queue().as_str()));
-        let mut kinds: Vec<&String> = of_queue.flat_map(|(_, kinds)| kinds).collect();
-        kinds.sort_unstable();
-        kinds.dedup();
-        let (kind, unknown) = match select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str()))) {
+        let kinds = kinds_of(&process.kinds, context);
+        let selected = select_kind(&message, kinds.iter().map(|kind| Some(kind.as_str())));
+        let (kind, unknown) = match refusal.map_or(selected, Err) {
             Ok(position) => {
                 if message.is_without_kind() {
                     self.warn_of_assumed_kind(kinds[position], context);
@@ -319,6 +342,19 @@ impl Pool {
     }
 }
 
+fn is_any(queue: &impl AsRef<str>) -> bool {
+    queue.as_ref() == "*"
+}
+
+/// Returns the distinct kinds that are declared for a message's queue.
+fn kinds_of<'a>(declared: &'a [(QueuePattern, Vec<String>)], context: &Context) -> Vec<&'a String> {
+    let of_queue = declared.iter().filter(|(queue, _)| queue.matches(context.queue().as_str()));
+    let mut kinds: Vec<&String> = of_queue.flat_map(|(_, kinds)| kinds).collect();
+    kinds.sort_unstable();
+    kinds.dedup();
+    kinds
+}
+
 /// Returns the result for a message that has no handler. Only its first delivery logs a warning.
 fn unknown_kind(message: &Message, outcome: Outcome) -> RunResult {
     let warning = match &outcome {
@@ -331,9 +367,17 @@ fn unknown_kind(message: &Message, outcome: Outcome) -> RunResult {
 }
 
 /// Marks a delivery as one without a handler. A kind that the manifest lacks is not enough, because a process may find it.
-async fn without_handler(unknown: RunResult, context: &Context) -> RunResult {
+///
+/// The message of another program is deferred without a limit, because only its own worker may use its attempts.
+async fn without_handler(unknown: RunResult, is_foreign: bool, context: &Context) -> RunResult {
+    let outcome = match unknown.outcome {
+        Outcome::Failed(failure) if is_foreign => {
+            Outcome::Deferred { delay: Duration::ZERO, reason: Some(failure.message().to_owned()) }
+        }
+        outcome => outcome,
+    };
     // A future with a database call is large, and every attempt would otherwise copy it.
-    let outcome = Box::pin(context.excuse_suspensions(unknown.outcome)).await;
+    let outcome = Box::pin(context.excuse_suspensions(outcome)).await;
     RunResult { outcome, ..unknown }
 }
 

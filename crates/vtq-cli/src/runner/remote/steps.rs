@@ -38,6 +38,7 @@ pub(super) fn is_request(kind: &str) -> bool {
             | "check"
             | "committed"
             | "verify"
+            | "pair"
             | "discard"
             | "try"
             | "tried"

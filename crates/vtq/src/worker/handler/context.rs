@@ -12,6 +12,7 @@ use crate::queue::result::{HandlerResult, ProgressReport};
 use crate::worker::handler::gate::GateHandle;
 use crate::worker::handler::record::{AttemptRecord, CancelCause};
 use crate::worker::handler::step_requests::StepRequests;
+use crate::worker::other_kinds::OtherKinds;
 
 /// The error class of a handler that has stopped because its attempt was cancelled.
 pub(super) const CANCELLED: &str = "AttemptCancelled";
@@ -44,6 +45,7 @@ pub(crate) struct Run {
     /// The number of the message's shard, or 0 without shards.
     pub(crate) shard: usize,
     pub(crate) step_requests: StepRequests,
+    pub(crate) other_kinds: OtherKinds,
 }
 
 impl Context {

@@ -112,14 +112,6 @@ impl GateHandle {
             .any(|(number, poll_ct, _)| state.steps.get(number).is_some_and(|step| step.poll_ct == *poll_ct))
     }
 
-    /// Returns the name of a sleep, if one is pending beside a wait when `next` begins.
-    pub(super) fn sleep_beside_wait(&self, next: &Suspension) -> Option<String> {
-        let state = lock(&self.0);
-        let find =
-            |kinds: &[&str]| state.waits().chain([next]).find(|wait| kinds.contains(&wait.kind.as_str()));
-        find(&["signal", "children", "any"]).and(find(&["sleep"])).map(|sleep| sleep.step.clone())
-    }
-
     async fn until(&self, condition: impl Fn(&mut State) -> bool) {
         poll_fn(|task| {
             let mut state = lock(&self.0);

@@ -7,7 +7,6 @@ use std::time::Duration;
 use crate::failure::Failure;
 use crate::job::kindless;
 use crate::message::Message;
-use crate::name::QueueName;
 use crate::queue::step;
 use crate::worker::handler::context::Context;
 use crate::worker::handler::outcome::Outcome;
@@ -45,6 +44,10 @@ fn unknown(message: &Message, kind: Option<&str>) -> Outcome {
         Some(kind) => format!("this worker has no handler for the kind `{kind}`"),
         None => "this worker has no handler for messages without a kind".to_owned(),
     };
+    without_handler(message, reason)
+}
+
+fn without_handler(message: &Message, reason: String) -> Outcome {
     // The message's age would not do as the bound, because it includes delays and the time in a backlog.
     let deferrals = u32::try_from(message.lease.read_ct - message.attempt).unwrap_or(0);
     if deferrals >= MAX_DEFERRALS {
@@ -59,6 +62,25 @@ fn delay(deferrals: u32, other_workers: u32) -> Duration {
 }
 
 impl Context {
+    /// Checks that a message without a kind may run as `kind`, the worker's only one for its queue.
+    ///
+    /// # Errors
+    /// As [`select_kind`], if another live worker of the queue has a different kind.
+    #[doc(hidden)]
+    pub async fn check_assumed_kind(&self, message: &Message, kind: &str) -> Result<(), Outcome> {
+        let Some(run) = &self.run else { return Ok(()) };
+        match run.other_kinds.exist(&run.vtq, &self.queue, kind, run.worker).await {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(without_handler(
+                message,
+                format!(
+                    "the message has no kind, and another worker of its queue has a different one than `{kind}`"
+                ),
+            )),
+            Err(error) => Err(Outcome::Deferred { delay: HAND_OVER, reason: Some(error.to_string()) }),
+        }
+    }
+
     /// Takes the error of [`select_kind`], and lets another worker try.
     /// Suspensions are deferrals too, but must not count toward its limit.
     #[doc(hidden)]
@@ -101,8 +123,10 @@ impl Kinds {
         kinds().find(|kind| kinds().filter(|other| other == kind).count() > 1)
     }
 
-    /// Like [`select_kind`], but leaves a message without a kind to a job type without one that this process knows.
-    fn select(&self, message: &Message, queue: &QueueName) -> Result<&Arc<dyn AnyHandler>, Outcome> {
+    /// Like [`select_kind`], but leaves a message without a kind to a job type without one that this process knows,
+    /// or to another worker's.
+    async fn select(&self, message: &Message, context: &Context) -> Result<&Arc<dyn AnyHandler>, Outcome> {
+        let queue = &context.queue;
         let (kind, handler) = &self.types[select_kind(message, self.types.iter().map(|(kind, _)| *kind))?];
         if let Some(kind) = kind
             && message.is_without_kind()
@@ -110,6 +134,8 @@ impl Kinds {
             if kindless::is_known(queue.as_str()) {
                 return Err(unknown(message, None));
             }
+            // A future with a database call is large, and every attempt would otherwise copy it.
+            Box::pin(context.check_assumed_kind(message, kind)).await?;
             if !self.has_assumed.swap(true, Ordering::Relaxed) {
                 log::kind_assumed(queue, kind);
             }
@@ -120,7 +146,7 @@ impl Kinds {
 
 impl Handler for Kinds {
     async fn handle(&self, message: Message, context: Context) -> Outcome {
-        match self.select(&message, &context.queue) {
+        match self.select(&message, &context).await {
             Ok(handler) => handler.start(message, context).await,
             Err(outcome) => {
                 if message.lease.read_ct == 1 {

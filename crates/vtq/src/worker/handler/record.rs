@@ -99,6 +99,10 @@ pub(crate) struct StepState {
     pub(crate) longest_checkpoint: Duration,
     /// A checkpoint that the handler has dropped while its function ran.
     pub(crate) abandoned: Option<String>,
+    /// The digest of each list of children that differs from the list that an earlier delivery has sent.
+    pub(crate) changed_children: HashMap<String, String>,
+    /// The sleeps and waits that have begun and not ended, each with whether it is a sleep.
+    pub(crate) waits: Vec<(String, bool)>,
     /// Replaces the database in a test.
     pub(crate) memory: MemoryStore,
 }

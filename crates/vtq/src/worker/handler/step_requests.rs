@@ -67,10 +67,13 @@ impl StepRequests {
     }
 
     pub(crate) async fn send(&self, target: &Target, lease: Lease, request: Arc<StepRequest>) -> Reply {
-        // These can wait for other transactions, which must not delay other handlers.
+        // These can wait for other transactions, or have a large reply, which must not delay other handlers.
         if matches!(
             *request,
-            StepRequest::Start { .. } | StepRequest::Committed { .. } | StepRequest::Cancel { .. }
+            StepRequest::Start { .. }
+                | StepRequest::Pair { .. }
+                | StepRequest::Committed { .. }
+                | StepRequest::Cancel { .. }
         ) || request.bytes() > MAX_BYTES
         {
             return target.send_alone(lease, &request).await;

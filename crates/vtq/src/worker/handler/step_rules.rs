@@ -223,8 +223,8 @@ impl Context {
                 let digest = Some(digest.unwrap_or_default());
                 return self.ask(StepRequest::Start { name: name.to_owned(), children, digest }).await;
             };
-            if stored.digest.zip(digest).is_some_and(|(first, current)| first != current) {
-                self.warn(&warnings::CHILDREN_CHANGED, name);
+            if let Some((_, digest)) = stored.digest.zip(digest).filter(|(first, current)| first != current) {
+                self.steps(|steps| steps.changed_children.insert(name.to_owned(), digest));
             }
             Ok(())
         };
@@ -280,6 +280,7 @@ impl Context {
         let is_started =
             self.steps(|steps| steps.known.get(name)?.kind.clone()).as_deref() == Some("children");
         let kind = if kind == "signal" && is_started { "children" } else { kind };
+        self.pair_children(name).await?;
         if let Some(stored) = self.delaying_suspension(self.stored(name, kind)).await? {
             if stored.state == "timed_out" && on_timeout == OnTimeout::Cancel {
                 let cancelling = self.ask(StepRequest::Cancel { name: name.to_owned() });
@@ -290,10 +291,47 @@ impl Context {
             }
         }
         let wait = Suspension { timeout: Some(timeout.as_secs_f64()), among, ..self.suspension(name, kind) };
+        let _pending = self.begin_wait(name, kind == "sleep").await?;
         if self.end_wait(&wait) {
             return decode(name, &self.steps(|steps| steps.known[name].value.clone()));
         }
         Err(self.suspend_on(turn, wait).await)
+    }
+
+    /// Arranges the outcomes of children that have ended for the list of this delivery, if that has changed.
+    async fn pair_children(&self, name: &str) -> Result<(), Failure> {
+        let changed = self.steps(|steps| {
+            steps.known.get(name).filter(|step| step.state != "open")?;
+            steps.changed_children.remove(name)
+        });
+        let Some(digest) = changed else { return Ok(()) };
+        let pairing = self.ask(StepRequest::Pair { name: name.to_owned(), value: digest.clone() });
+        self.delaying_suspension(pairing).await.map_err(|failure| self.end_delivery(failure))?;
+        if self.steps(|steps| steps.known[name].digest != Some(digest)) {
+            self.warn(&warnings::CHILDREN_CHANGED, name);
+        }
+        Ok(())
+    }
+
+    /// Rejects a sleep beside a wait. A job is suspended on one step, so it would ignore the end of the other.
+    async fn begin_wait<'a>(&'a self, name: &'a str, is_sleep: bool) -> Result<PendingWait<'a>, Failure> {
+        let opposite = self.steps(|steps| {
+            steps.waits.push((name.to_owned(), is_sleep));
+            steps.waits.iter().find(|(_, other)| *other != is_sleep).cloned()
+        });
+        let pending = PendingWait { context: self, name };
+        if let Some((other, _)) = opposite {
+            let (sleep, wait) = if is_sleep { (name, other.as_str()) } else { (other.as_str(), name) };
+            return Err(self.end_delivery(invalid(format!(
+                "step \"{sleep}\" sleeps while step \"{wait}\" waits, but a job is suspended on only one step: \
+                 give the wait a timeout, or run one after the other"
+            ))));
+        }
+        if self.run.is_none() {
+            // A test's store ends a sleep immediately, so a concurrent wait must begin first.
+            tokio::task::yield_now().await;
+        }
+        self.steps(|steps| steps.errors.fatal.clone()).map_or(Ok(pending), Err)
     }
 
     /// Returns `None` while the job has to wait.
@@ -337,12 +375,7 @@ impl Context {
 
     async fn suspend_on(&self, turn: u64, wait: Suspension) -> Failure {
         match &self.gate {
-            Some(gate) => {
-                if let Some(sleep) = gate.sleep_beside_wait(&wait) {
-                    self.warn(&warnings::SLEEP_BESIDE_WAIT, &sleep);
-                }
-                gate.block(turn, &wait).await;
-            }
+            Some(gate) => gate.block(turn, &wait).await,
             // Concurrent steps get the chance to begin.
             None => tokio::task::yield_now().await,
         }
@@ -446,6 +479,18 @@ impl Drop for Claim<'_> {
         if !self.is_kept {
             self.context.steps(|steps| steps.used.remove(&(self.name.to_owned(), false)));
         }
+    }
+}
+
+/// Lists a sleep or a wait until it ends or is dropped.
+struct PendingWait<'a> {
+    context: &'a Context,
+    name: &'a str,
+}
+
+impl Drop for PendingWait<'_> {
+    fn drop(&mut self) {
+        self.context.steps(|steps| steps.waits.retain(|(name, _)| name != self.name));
     }
 }
 

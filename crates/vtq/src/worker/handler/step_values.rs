@@ -13,7 +13,7 @@ use crate::worker::handler::step_warnings::NUL_REPLACED;
 const ESCAPED_NUL: &str = r"\u0000";
 
 impl Context {
-    /// Encodes what a function has returned. It also checks that the value can be decoded, which NaN cannot.
+    /// Encodes what a function has returned. It also checks that the value can be decoded.
     pub(super) fn encode_step<T: Serialize + DeserializeOwned>(
         &self,
         name: &str,
@@ -33,8 +33,8 @@ impl Context {
     fn storable(&self, name: &str, value: &impl Serialize) -> Result<String, Error> {
         let what = format!("the value of step \"{name}\"");
         match payload::encode(&what, value) {
-            Err(error) if self.step_try().is_some() => {
-                let text = without_nul(&serde_json::to_string(value).map_err(|_| error)?);
+            Err(_) if self.step_try().is_some() => {
+                let text = without_nul(&payload::write(&what, value)?);
                 payload::check_text(&what, &text)?;
                 self.warn(&NUL_REPLACED, name);
                 Ok(text)

@@ -24,7 +24,6 @@ pub(super) const FAILURE_REPLACED: Warning = Warning(events::STEP_FAILURE_REPLAC
 pub(super) const CHILDREN_CHANGED: Warning = Warning(events::STEP_CHILDREN_CHANGED);
 pub(super) const ABANDONED: Warning = Warning(events::STEP_ABANDONED);
 pub(super) const NUL_REPLACED: Warning = Warning(events::STEP_NUL_REPLACED);
-pub(super) const SLEEP_BESIDE_WAIT: Warning = Warning(events::STEP_SLEEP_BESIDE_WAIT);
 
 impl Warning {
     /// The attempt's span names the message.

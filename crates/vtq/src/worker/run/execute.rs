@@ -63,6 +63,7 @@ pub(crate) async fn execute(
             other_workers: if shared.settings.is_once { 0 } else { shared.pollers_of(record.queue) - 1 },
             shard: shared.shard.as_ref().map_or(0, |shard| shard.position),
             step_requests: shared.step_requests.clone(),
+            other_kinds: shared.other_kinds.clone(),
         }),
     };
     let handler = &shared.capsules[capsule].handler;

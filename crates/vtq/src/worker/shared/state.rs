@@ -18,6 +18,7 @@ use crate::worker::handler::remote::Readiness;
 use crate::worker::handler::step_requests::StepRequests;
 use crate::worker::log::Events;
 use crate::worker::mutex::lock;
+use crate::worker::other_kinds::OtherKinds;
 use crate::worker::pattern::QueuePattern;
 use crate::worker::shared::connectivity::Connectivity;
 use crate::worker::shared::gate::SuspectGate;
@@ -61,6 +62,7 @@ pub(crate) struct Shared {
     /// The channel to the settler.
     pub(crate) reports: mpsc::UnboundedSender<Report>,
     pub(crate) step_requests: StepRequests,
+    pub(crate) other_kinds: OtherKinds,
     /// Wakes the fetcher.
     pub(crate) wake: Wake,
     /// Wakes the scheduler: a schedule was added or resumed.
@@ -117,6 +119,8 @@ impl Shared {
         stop: CancellationToken,
     ) -> Result<Self> {
         let WorkerBuilder { vtq, capsules, settings, .. } = builder;
+        let other_kinds =
+            OtherKinds::new(capsules.iter().flat_map(|capsule| capsule.kinds.clone()).collect());
         let mut named = Vec::new();
         let mut slots: Vec<Slots> = Vec::new();
         for capsule in capsules {
@@ -154,6 +158,7 @@ impl Shared {
             handlers,
             reports,
             step_requests: StepRequests::new(stop.clone(), drain_timeout),
+            other_kinds,
             wake: Wake::default(),
             schedules_changed: Notify::new(),
             stop,

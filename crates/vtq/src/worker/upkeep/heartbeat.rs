@@ -101,6 +101,7 @@ pub(crate) async fn send<C: Caller>(
     }
     if let Some(row) = rows.first() {
         shared.set_holder(call::column(row, 3, what)?);
+        shared.other_kinds.record(client, &shared.worker_id, shared.holder()).await?;
     }
     let setting = |row: &tokio_postgres::Row| {
         let visibility_timeout = call::column::<Interval>(row, 1, what)?.0;

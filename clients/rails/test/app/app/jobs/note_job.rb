@@ -48,6 +48,11 @@ class NoteJob < ActiveJob::Base
     discard_on Busy
   end
 
+  class Refunded < Failing
+    vtq_options max_attempts: 3, backoff: { base: 0.01 }
+    after_discard { Note.create!(text: "refunded") }
+  end
+
   class Excused < Failing
     retry_on(Busy, wait: 0, attempts: 2) { Note.create!(text: "gave up") }
   end
