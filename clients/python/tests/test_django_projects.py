@@ -81,10 +81,9 @@ def test_the_system_check_and_the_database_accept_the_same_queue_names(db):
         assert bool(re.fullmatch(QUEUE_NAME, name)) == is_valid, name
 
 
-@pytest.mark.parametrize("keep_result", [True, False])
-def test_a_task_does_not_get_the_result_of_another_task_with_its_unique_key(project, keep_result):
+def test_a_task_does_not_get_the_result_of_another_task_with_its_unique_key(project):
     tasks = "from vtq.django import options\n" + "".join(
-        f"@task\n@options(unique_key='ann', unique_for=3600)\ndef {name}(): return '{name}'\n"
+        f"@task\n@options(unique_key='ann', unique_scope='queue', unique_for=3600)\ndef {name}(): return '{name}'\n"
         for name in ("welcome", "invoice")
     )
     script = """
@@ -98,7 +97,7 @@ for _ in "before", "after":
     run_jobs()
 """
 
-    finish(project(script, f'VTQ["OPTIONS"]["keep_result"] = {keep_result}', tasks=tasks))
+    finish(project(script, 'VTQ["OPTIONS"]["keep_result"] = True', tasks=tasks))
 
 
 def test_a_task_with_an_odd_return_value_succeeds_in_a_worker(project):

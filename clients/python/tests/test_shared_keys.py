@@ -1,4 +1,4 @@
-"""A unique key applies to a whole queue, so two kinds can meet on it."""
+"""A unique key belongs to its kind, unless its scope is the queue."""
 
 import os
 
@@ -22,47 +22,30 @@ def sender(db):
     db.execute(f"RESET ROLE; DROP OWNED BY {role}; DROP ROLE {role}")
 
 
-@pytest.mark.parametrize("on_ack", ["archive", "delete"])
-def test_a_skipped_job_warns_and_does_not_get_the_other_result(app, jobs, sender, caplog, on_ack):
-    welcome, invoice = jobs
-    vtq.App(app._database_url, queues={"default": {"on_ack": on_ack}}).migrate()
-    caplog.clear()
-    first, _ = welcome.enqueue(sender), welcome.enqueue(sender)
-    assert caplog.text == ""
-
-    second = invoice.enqueue(sender)
+def test_each_kind_runs_and_gets_its_own_result(app, jobs, sender):
+    ids = [job.enqueue(sender) for job in jobs * 2]
     testing.drain(app)
 
-    assert "job invoice (default/" in caplog.text and "the kind welcome, so invoice will not run" in caplog.text
-    assert welcome.result(sender, first, timeout=120) == "welcome"
-    with pytest.raises(vtq.ResultError, match="has the kind 'welcome', not 'invoice'"):
-        invoice.result(sender, second, timeout=120)
+    assert [msg_id.outcome for msg_id in ids] == ["sent", "sent", "skipped", "skipped"]
+    assert [job.result(sender, msg_id, timeout=120) for job, msg_id in zip(jobs, ids[2:], strict=True)] == [
+        "welcome",
+        "invoice",
+    ]
 
 
-def test_a_replaced_job_is_reported_and_does_not_get_the_other_result(app, jobs, sender, caplog):
-    welcome, invoice = jobs
+def test_each_kind_gets_its_own_signals(jobs, db):
+    for job in jobs:
+        job.enqueue(db)
+
+    assert [job.signal_by_key(db, "ann", "paid") for job in jobs * 2] == ["stored"] * 2 + ["duplicate"] * 2
+
+
+def test_a_job_that_another_kind_has_replaced_does_not_get_its_result(app, jobs, sender):
+    welcome, invoice = (job.using(unique_scope="queue", on_conflict="replace") for job in jobs)
     first = welcome.enqueue(sender)
 
-    assert invoice.using(on_conflict="replace").enqueue(sender).outcome == "replaced"
+    assert invoice.enqueue(sender).outcome == "replaced"
     testing.drain(app)
 
-    assert "the kind welcome, so welcome will not run" in caplog.text
     with pytest.raises(vtq.ResultError, match="has the kind 'invoice', not 'welcome'"):
-        welcome.result(sender, int(first), timeout=0)
-
-
-def test_a_superseded_job_is_reported(jobs, db, caplog):
-    welcome, invoice = jobs
-    welcome.enqueue(db)
-    db.execute("""SELECT vtq.fail('default', msg_id, read_ct, '{}', '1 hour') FROM vtq.read('default')""")
-
-    assert invoice.using(on_conflict="replace").enqueue(db).outcome == "superseded"
-    assert "the kind welcome, so welcome will not run" in caplog.text
-
-
-def test_two_kinds_in_one_batch_are_reported(jobs, db, caplog):
-    welcome, invoice = jobs
-
-    vtq.enqueue_batch(db, [invoice.using(unique_key=None).prepare(), welcome.prepare(), invoice.prepare()])
-
-    assert [(record.event, record.kind) for record in caplog.records] == [("unique_key_shared", "invoice")]
+        welcome.result(sender, first, timeout=0)

@@ -248,7 +248,7 @@ export class Definition implements Job {
   }
 
   async signal(connection: Connection, target: string | { uniqueKey: string }, name: string, value?: unknown): Promise<SignalOutcome> {
-    return signal(connection, this.#scope().queue, target, name, value);
+    return signal(connection, this.#scope(), target, name, value);
   }
 
   async savedSteps(connection: Connection, msgId: string): Promise<Map<string, unknown>> {
@@ -315,7 +315,6 @@ export class Definition implements Job {
       if (options.visibleAt) merged.delay = options.delay;
       if (merged.batchId !== undefined) merged.batchId = checkId('batchId', merged.batchId);
       const keys = { uniqueKey, groupKey, exclusiveKey };
-      const { logger } = this.#owner;
       const messages = Array.from(payloads, (payload) => {
         const json = this.codec.serialize(payload);
         texts.push(json);
@@ -325,7 +324,7 @@ export class Definition implements Job {
       if (typeof uniqueKey === 'function' && !messages.some((message) => 'uniqueKey' in message.keys)) {
         for (const name of UNIQUE_OPTIONS) Reflect.deleteProperty(merged, name);
       }
-      return { ...this.#destination(), headers: stringifyHeaders({ ...this.defaults.headers, ...given }), options: copyOf(merged), messages, logger, texts };
+      return { ...this.#destination(), headers: stringifyHeaders({ ...this.defaults.headers, ...given }), options: copyOf(merged), messages, texts };
     } catch (error) {
       return { error, texts };
     }

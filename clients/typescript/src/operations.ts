@@ -98,7 +98,7 @@ const cancelSql = (call: string): string => `SELECT ${call}($1::text, f.msg_id) 
 const CANCEL_ALL = 'SELECT vtq._cancel_by_payload($1::text, $2::text::jsonb, NULL, CASE WHEN $3::text::boolean THEN 0 END) AS total';
 
 const SIGNAL = 'SELECT vtq.signal($1::text, $2::text::bigint, $3::text, $4::text::jsonb) AS outcome';
-const SIGNAL_BY_KEY = 'SELECT outcome FROM vtq.signal_by_key($1::text, $2::text, $3::text, $4::text::jsonb)';
+const SIGNAL_BY_KEY = 'SELECT outcome FROM vtq.signal_by_key($1::text, $2::text, $3::text, $4::text::jsonb, $5::text)';
 const SAVED_STEPS = "SELECT name, coalesce(value::text, 'null') AS value FROM vtq.steps($1::text, $2::text::bigint) WHERE state = 'done'";
 
 /** Repeats a call, which handles at most 10,000 dead letters, until none remains. */
@@ -145,11 +145,11 @@ export async function cancelAll(connection: Connection, scope: Scope, payload: u
   return row?.total ?? 0;
 }
 
-export async function signal(connection: Connection, queue: string, target: unknown, name: unknown, value: unknown): Promise<SignalOutcome> {
+export async function signal(connection: Connection, { queue, kind }: Scope, target: unknown, name: unknown, value: unknown): Promise<SignalOutcome> {
   if (typeof name !== 'string') throw new TypeError(`name is ${inspect(name, { depth: 0 })}: it must be a string`);
   const { uniqueKey } = Object(target) as { uniqueKey?: unknown };
-  const [statement, job] = typeof uniqueKey === 'string' ? [SIGNAL_BY_KEY, uniqueKey] : [SIGNAL, checkId('msgId', target)];
-  const values = [queue, job, name, stringify(value ?? null, `the value of signal ${JSON.stringify(name)}`, false)];
+  const [statement, job, ...ofKind] = typeof uniqueKey === 'string' ? [SIGNAL_BY_KEY, uniqueKey, kind] : [SIGNAL, checkId('msgId', target)];
+  const values = [queue, job, name, stringify(value ?? null, `the value of signal ${JSON.stringify(name)}`, false), ...ofKind];
   const [{ outcome }] = (await query(connection, statement, values)) as [{ outcome: SignalOutcome }];
   return outcome;
 }

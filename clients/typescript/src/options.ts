@@ -35,8 +35,10 @@ export interface SendOptions<Payload = unknown> {
   expiresAt?: Time;
   /** No retry starts after this time. */
   retryUntil?: Time;
-  /** At most one job in the queue has this key. */
+  /** At most one queued job of this kind has this key. */
   uniqueKey?: Key<Payload>;
+  /** With `queue`, the key also conflicts with that of other kinds. */
+  uniqueScope?: 'kind' | 'queue';
   uniqueUntil?: 'done' | 'started';
   /** How long the unique key stays reserved after the job succeeds. */
   uniqueFor?: Duration;
@@ -111,7 +113,7 @@ export const KEY_OPTIONS = ['uniqueKey', 'groupKey', 'exclusiveKey'] as const;
 export const TIME_OPTIONS = ['visibleAt', 'expiresAt', 'retryUntil'] as const;
 /** The send options that a schedule also has. */
 export const MESSAGE_OPTIONS = ['headers', 'delay', 'priority', 'maxAttempts', 'backoff', 'timeout'] as const;
-export const UNIQUE_OPTIONS = ['uniqueUntil', 'uniqueFor', 'onConflict', 'maxWait'] as const;
+export const UNIQUE_OPTIONS = ['uniqueScope', 'uniqueUntil', 'uniqueFor', 'onConflict', 'maxWait'] as const;
 
 const DURATIONS =
   /^(delays?|timeout|uniqueFor|maxWait|base|max|grace|expiresIn|visibilityTimeout|aging|interval|every|\w+Retention)$/;

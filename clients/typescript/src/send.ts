@@ -1,10 +1,7 @@
 import type { Query } from './binding.js';
 import { seconds } from './duration.js';
 import type { KeyOption, Keys } from './keys.js';
-import { kindsSql, mayCheck } from './kinds.js';
-import { type Logger, warnOnce } from './logger.js';
 import { KEY_OPTIONS, type SendOptions, toSql } from './options.js';
-import { KIND_HEADER } from './protocol.js';
 
 export interface Sent {
   /** The ID of the new message, or of the existing one that has the unique key. */
@@ -20,7 +17,6 @@ export interface Encoded {
   headers: string;
   options: Omit<SendOptions, 'headers' | KeyOption>;
   messages: { json: string; keys: Keys }[];
-  logger: Logger | undefined;
 }
 
 const SQL_KEYS = { uniqueKey: 'unique_key', groupKey: 'group_key', exclusiveKey: 'exclusive_key' };
@@ -32,24 +28,6 @@ const ENQUEUE_PARTS = `SELECT e.msg_id::text AS "msgId", e.outcome
 FROM (SELECT unnest(string_to_array($1::text, chr(10))) AS line) AS p, vtq.enqueue(p.line::jsonb, $2::text::jsonb) AS e ORDER BY e.msg_id`;
 const PART_SIZE = 1_000_000;
 
-/**
- * Also returns the kind of the job that had a message's unique key. `vtq.find` has the statement's snapshot, so it sees
- * that job as it was before a replacement. A message that supersedes a job has its own ID, so that job is found by its key.
- */
-const ENQUEUE_UNIQUE = `WITH given AS MATERIALIZED (SELECT $1::text::jsonb AS messages, $2::text::jsonb AS defaults),
-sent AS MATERIALIZED (
-  SELECT e.*, coalesce(g.messages -> (e.place::integer - 1) ->> 'queue', g.defaults ->> 'queue') AS queue,
-    g.messages -> (e.place::integer - 1) -> 'unique_key' AS key
-  FROM given AS g, vtq.enqueue(g.messages, g.defaults) AS e
-),
-held AS MATERIALIZED (
-  SELECT c.queue, k.* FROM (SELECT queue, jsonb_agg(msg_id) AS ids FROM sent WHERE outcome IN ('skipped', 'replaced') GROUP BY queue) AS c,
-  LATERAL (${kindsSql('c.queue', 'c.ids')}) AS k
-)
-SELECT s.msg_id::text AS "msgId", s.outcome, CASE WHEN s.outcome <> 'superseded' THEN h.kind
-  ELSE (SELECT f.headers ->> '${KIND_HEADER}' FROM vtq.find(s.queue, jsonb_build_object('unique_key', s.key), 1) AS f) END AS holder
-FROM sent AS s LEFT JOIN held AS h USING (queue, msg_id) ORDER BY s.place`;
-
 /** Sends messages in one statement. If there are several sends, each has one message. */
 export async function send(run: Query, sends: readonly Encoded[]): Promise<Sent[]> {
   const [first] = sends;
@@ -59,11 +37,7 @@ export async function send(run: Query, sends: readonly Encoded[]): Promise<Sent[
     sends.length === 1
       ? [`[${first.messages.map((message) => `{${ownProperties(message)}}`).join()}]`, `{${sharedProperties(first)}}`]
       : [`[${sends.map(describe).join()}]`, '{}'];
-  const keyed = sends.find(({ messages }) => messages.some(({ keys }) => 'uniqueKey' in keys));
-  if (!keyed || !mayCheck(keyed.kind, sends.length * first.messages.length)) return run<Sent>(ENQUEUE, values);
-  const rows = await run<Sent & { holder: string | null }>(ENQUEUE_UNIQUE, values);
-  warnAboutOtherKinds(sends, rows);
-  return Array.from(rows, ({ msgId, outcome }) => ({ msgId, outcome }));
+  return run<Sent>(ENQUEUE, values);
 }
 
 /** Keys must be locked together, and an error for one must name its position in the whole call. */
@@ -87,22 +61,6 @@ function inParts({ messages }: Encoded): string {
     size += message.json.length;
   }
   return `${pieces.join('')}]`;
-}
-
-function warnAboutOtherKinds(sends: readonly Encoded[], rows: (Sent & { holder: string | null })[]): void {
-  // The snapshot lacks the messages of the same call.
-  const kinds = new Map<string, string>();
-  for (const [place, { msgId, outcome, holder }] of rows.entries()) {
-    const { queue, kind, logger } = sends[sends.length === 1 ? 0 : place] as Encoded;
-    const other = kinds.get(`${queue}/${msgId}`) ?? holder ?? kind;
-    if (outcome !== 'skipped') kinds.set(`${queue}/${msgId}`, kind);
-    if (other === kind) continue;
-    const effect = outcome === 'skipped' ? 'was not enqueued, because it has the unique key of' : `has ${outcome}`;
-    const text =
-      `job ${kind} ${effect} a job of the kind ${other} (${queue}/${msgId}). ` +
-      "A unique key applies to its whole queue: begin each key with its job's kind (repeats are not logged)";
-    warnOnce(logger, { event: 'unique_key_shared', queue, kind, other_kind: other, outcome }, text);
-  }
 }
 
 /** Returns the complete descriptions of messages for `vtq.enqueue`, separated by commas. */

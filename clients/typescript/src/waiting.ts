@@ -121,7 +121,7 @@ async function check(connection: Connection, queue: string, waiters: Pick<Waiter
 function endOf({ kind, msgId }: Target, { ended, kinds }: Response): Ended | undefined {
   const found = kinds?.[msgId] ?? kind;
   if (found === kind) return ended?.[msgId];
-  return ['other_kind', null, `its kind is ${found}, not ${kind}. A unique key applies to its whole queue: begin each key with its job's kind`];
+  return ['other_kind', null, `its kind is ${found}, not ${kind}`];
 }
 
 /** Runs while it has waiters. */

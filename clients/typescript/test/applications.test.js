@@ -66,19 +66,17 @@ test('a paused queue starts no job until it is resumed, and its metrics say so',
 });
 
 test('prepared jobs of several kinds, queues and options are enqueued together or not at all', async () => {
-  const warnings = [];
-  const app = new App({ databaseUrl, logger: { debug: nothing, info: nothing, error: nothing, warn: ({ event }) => warnings.push(event) } });
+  const app = new App({ databaseUrl });
   const [mail, index, text] = [['mail', 'mixed'], ['index', 'mixed'], ['text', 'other']].map(([kind, queue]) => app.job(kind, { queue }, nothing));
   await app.migrate();
   const uniqueKey = 'key';
 
-  const sent = await enqueueBatch(pool, [mail.prepare(1, { uniqueKey }), text.prepare(2, { uniqueKey }), index.prepare(3, { delay: '1h' }), index.prepare(4, { uniqueKey })]);
+  const sent = await enqueueBatch(pool, [mail.prepare(1, { uniqueKey }), text.prepare(2, { uniqueKey }), index.prepare(3, { delay: '1h' }), index.prepare(4, { uniqueKey, uniqueScope: 'queue' })]);
   await assert.rejects(enqueueBatch(pool, [mail.prepare(5), new App().job('lost', { queue: 'missing' }, nothing).prepare()]), { code: 'VT001' });
 
   assert.deepEqual(sent.map(({ msgId, outcome }) => `${msgId} ${outcome}`), ['1 sent', '1 sent', '2 sent', '1 skipped']);
   assert.deepEqual(await Promise.all([mail, text, index].map((job) => enqueued(pool, job))), [[1], [2], [3]]);
   assert.equal((await index.lookup(pool, '2')).state, 'delayed');
-  assert.deepEqual(warnings, ['unique_key_shared']);
   assert.deepEqual(await enqueueBatch(pool, []), []);
 });
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 
-import { App, declareJob } from 'vtq-postgres';
+import { App } from 'vtq-postgres';
 import { drain, enqueued, run, runJobs } from 'vtq-postgres/testing';
 import { z } from 'zod';
 
@@ -27,54 +27,21 @@ async function twoKinds(queue, queueOptions = {}) {
   return { app, warnings, welcome, invoice };
 }
 
-test("a send that meets another kind's unique key warns once for each outcome", async () => {
-  const { warnings, welcome, invoice } = await twoKinds('keys');
-  await welcome.enqueue(pool, 'retrying', { backoff: { kind: 'fixed', base: '1h' } });
-  await rows("SELECT vtq.fail('keys', msg_id, read_ct) FROM vtq.read('keys')");
-  await welcome.enqueueBatch(pool, ['ann', 'ann', 'bob', 'eve']);
-  assert.deepEqual(warnings, []);
+test('each kind has its own unique keys and signals', async () => {
+  const { welcome, invoice } = await twoKinds('keys');
+  const outcomes = [];
 
-  assert.deepEqual(await invoice.enqueue(pool, 'ann'), { msgId: '2', outcome: 'skipped' });
-  await invoice.enqueueBatch(pool, ['kim', 'eve']);
-  for (const key of ['bob', 'retrying']) await invoice.enqueue(pool, key, { onConflict: 'replace' });
+  for (const job of [welcome, invoice, invoice]) {
+    outcomes.push((await job.enqueue(pool, 'ann')).outcome, await job.signal(pool, { uniqueKey: 'ann' }, 'paid'));
+  }
 
-  assert.deepEqual(warnings.map(({ kind, other_kind, outcome }) => [kind, other_kind, outcome]), ['skipped', 'replaced', 'superseded'].map((outcome) => ['invoice', 'welcome', outcome]));
-  assert.match(warnings[0].text, /^job invoice was not enqueued, because it has the unique key of a job of the kind welcome \(keys\/2\)/);
-});
-
-test('a busy sender looks up the holders of only some of its keys', async (t) => {
-  const { app } = newApp();
-  const job = app.job('busy', { queue: 'busy', uniqueKey: 'same' }, nothing);
-  await app.migrate();
-  t.mock.method(performance, 'now', () => 0);
-  let lookups = 0;
-  const counting = { query: (sql, values) => ((lookups += Number(sql.includes('vtq.find'))), pool.query(sql, values)) };
-
-  await job.enqueueBatch(counting, Array(4500).fill(1));
-  for (let count = 0; count < 20; count++) assert.equal((await job.enqueue(counting, 1)).outcome, 'skipped');
-
-  assert.equal(lookups, 10);
-});
-
-test('the grant send_unique suffices for that warning, which a declared job prints', async (t) => {
-  const { welcome } = await twoKinds('granted');
-  const { msgId } = await welcome.enqueue(pool, 'ann');
-  const [client, role] = [await pool.connect(), `sender_${randomUUID().slice(0, 8)}`];
-  t.after(() => client.release(true));
-  const warn = t.mock.method(console, 'warn', nothing);
-  const job = declareJob('declared', { queue: 'granted' });
-  await client.query(`BEGIN; CREATE ROLE ${role}; SELECT vtq.grant('granted', '${role}', 'send_unique'); SET LOCAL ROLE ${role}`);
-
-  await job.enqueue(client, {}, { uniqueKey: 'ann' });
-
-  assert.match(warn.mock.calls[0].arguments[0], /^vtq: job declared was not enqueued.* welcome/);
-  await assert.rejects(job.result(client, msgId, { timeout: 0 }), { state: 'other_kind' });
+  assert.deepEqual(outcomes, ['sent', 'stored', 'sent', 'stored', 'skipped', 'duplicate']);
 });
 
 test('a result never comes from another kind, before or after its job has run', async () => {
   const { app, welcome, invoice } = await twoKinds('results');
   await welcome.enqueue(pool, 'ann');
-  const { msgId } = await invoice.enqueue(pool, 'ann');
+  const { msgId } = await invoice.enqueue(pool, 'ann', { uniqueScope: 'queue' });
   const error = { name: 'ResultError', state: 'other_kind', message: /its kind is welcome, not invoice/ };
   await assert.rejects(invoice.result(pool, msgId, wait), error);
 

@@ -269,8 +269,6 @@ catalog! {
             "the keys of a Python dict arrive as strings, because no annotation restores them";
         ENQUEUE_DISCARDED: "enqueue_discarded", Warn, [],
             "a SQLAlchemy session has closed without a commit, and jobs were its only writes";
-        UNIQUE_KEY_SHARED: "unique_key_shared", Warn, [queue, kind, msg_id, other_kind, outcome],
-            "a sender has met the unique key of another kind of job";
         GENERATOR_HANDLER: "generator_handler", Warn, [kind],
             "a TypeScript handler is a generator, which only middleware can run";
         RESULT_INVALID: "result_invalid", Warn, [queue, kind, msg_id, reason],

@@ -260,7 +260,7 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return cast(SignalOutcome, await _drivers.awrite(conn, _operate.SIGNAL, request))
 
     def signal_by_key(self, conn: Connection, unique_key: str, name: str, value: object = None) -> SignalOutcome:
-        """Like `signal`, for the newest queued job with this unique key, or else the newest dead letter."""
+        """Like `signal`, for the queued job of this kind with this unique key, or else the newest dead letter."""
         request = self._requests().signal_by_key(unique_key, name, value)
         return cast(SignalOutcome, _drivers.write(conn, _operate.SIGNAL_BY_KEY, request))
 
@@ -425,10 +425,9 @@ class Job(Generic[Arguments, HandlerArguments, Result]):
         return self._signature().result.encode_result(value)
 
     def _own_result(self, msg_id: int, stored: Stored) -> Any:
-        kind = stored.kind or getattr(msg_id, "_kind", None)
-        if kind not in (None, self.kind):
-            problem = f"job {self.queue}/{msg_id} has the kind {kind!r}, not {self.kind!r}"
-            raise ResultError(f"{problem}: check whether both kinds use the same unique key", "other_kind")
+        if stored.kind not in (None, self.kind):
+            problem = f"job {self.queue}/{msg_id} has the kind {stored.kind!r}, not {self.kind!r}"
+            raise ResultError(problem, "other_kind")
         return self._decode_result(stored.text)
 
     def _decode_result(self, text: str | None) -> Any:

@@ -1,27 +1,8 @@
-"""Looks up the kinds of stored messages. A unique key applies to a whole queue, so an ID can belong to another kind."""
-
-import time
+"""Looks up the kinds of stored messages, because an ID can belong to another kind of job."""
 
 from ._headers import KIND_HEADER
 
 _STATES = '["ready", "in_flight", "delayed", "retrying", "waiting", "exhausted", "expired", "done"]'
-
-# A lookup takes about ten times as long as a skipped send, so a busy sender checks only a sample of its sends.
-_BURST = 100
-_SECONDS_PER_CHECK = 1
-_MESSAGES_PER_CHECK = 50
-
-_paid_at: dict[str, float] = {}
-
-
-def may_check(kind: str, messages: int) -> bool:
-    """Returns whether a send of this kind can afford a lookup. Concurrent threads may get a few more."""
-    now = time.monotonic()
-    paid_at = max(_paid_at.get(kind, now), now)
-    if paid_at >= now + _BURST * _SECONDS_PER_CHECK:
-        return False
-    _paid_at[kind] = paid_at + (1 + messages // _MESSAGES_PER_CHECK) * _SECONDS_PER_CHECK
-    return True
 
 
 def by_id(msg_ids: str) -> str:

@@ -66,8 +66,9 @@ SELECT vtq.signal(a.queue, a.msg_id, a.name, a.value::jsonb)
 FROM jsonb_to_record($1::text::jsonb) AS a (queue text, msg_id bigint, name text, value text)
 """
 SIGNAL_BY_KEY = """
-SELECT s.outcome FROM jsonb_to_record($1::text::jsonb) AS a (queue text, unique_key text, name text, value text),
-    vtq.signal_by_key(a.queue, a.unique_key, a.name, a.value::jsonb) AS s
+SELECT s.outcome
+FROM jsonb_to_record($1::text::jsonb) AS a (queue text, unique_key text, kind text, name text, value text),
+    vtq.signal_by_key(a.queue, a.unique_key, a.name, a.value::jsonb, a.kind) AS s
 """
 SAVED_STEPS = """
 SELECT coalesce(json_object_agg(s.name, s.value ORDER BY s.ended_at), '{}')::text
@@ -192,7 +193,7 @@ class Requests:
     def signal_by_key(self, unique_key: str, name: str, value: object) -> str:
         text = encode_by_value(value, f"signal {_options.typed('name', name, str)!r}").text
         key = _options.typed("unique_key", unique_key, str)
-        return json.dumps({"queue": self._queue, "unique_key": key, "name": name, "value": text})
+        return json.dumps({"queue": self._queue, "unique_key": key, "kind": self._kind, "name": name, "value": text})
 
     def steps(self, msg_id: int) -> str:
         return json.dumps({"queue": self._queue, "msg_id": _id("msg_id", msg_id)})

@@ -35,6 +35,7 @@ class SendOptions(TypedDict, total=False):
     expires_at: datetime | None
     retry_until: datetime | None
     unique_key: str | None
+    unique_scope: Literal["kind", "queue"] | None
     unique_until: Literal["done", "started"] | None
     unique_for: Duration | None
     on_conflict: Literal["skip", "replace", "error"] | None

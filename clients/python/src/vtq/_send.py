@@ -10,11 +10,10 @@ from typing import Any, Generic, Literal
 
 from typing_extensions import TypeVar
 
-from . import _drivers, _kinds, _parts
+from . import _drivers, _parts
 from ._codec import Codec
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, KIND_HEADER
-from ._log import logger
 from ._options import json_default
 
 Result = TypeVar("Result", covariant=True, default=Any)  # noqa: PLC0105
@@ -25,24 +24,6 @@ _SEND_MANY = """
 SELECT coalesce(string_agg(r.msg_id || ' ' || r.outcome, ',' ORDER BY r.place), '')
 FROM string_to_array($1::text, chr(10)) AS a (lines), vtq.enqueue(a.lines[2]::jsonb, a.lines[1]::jsonb) AS r
 """
-# The third line has each message's queue and unique key. The second line of the result has the kinds that held the keys.
-_SEND_UNIQUE = f"""
-WITH a AS MATERIALIZED (SELECT string_to_array($1::text, chr(10)) AS lines),
-sent AS MATERIALIZED (SELECT r.* FROM a, vtq.enqueue(a.lines[2]::jsonb, a.lines[1]::jsonb) AS r),
-met AS (
-    SELECT k.pair ->> 0 AS queue, k.pair ->> 1 AS unique_key, s.msg_id, s.outcome
-    FROM a, json_array_elements(a.lines[3]::json) WITH ORDINALITY AS k (pair, place)
-    JOIN sent AS s ON s.place = k.place AND s.outcome <> 'sent'
-)
-SELECT (SELECT string_agg(s.msg_id || ' ' || s.outcome, ',' ORDER BY s.place) FROM sent AS s) || chr(10) || (
-    SELECT coalesce(json_agg(json_build_array(h.queue, {_kinds.lookup("h.queue", "h.selection", "unique_key")})), '[]')
-    FROM (
-        SELECT m.queue, {_kinds.by_id("array_agg(m.msg_id)")} FROM met AS m GROUP BY m.queue
-        UNION ALL
-        SELECT m.queue, jsonb_build_object('unique_key', m.unique_key) FROM met AS m WHERE m.outcome = 'superseded'
-    ) AS h (queue, selection)
-)::text
-"""
 
 _NOT_ASCII = re.compile(r"[^\x00-\x7f]+")
 _encoder = json.JSONEncoder(default=json_default, allow_nan=False)
@@ -52,8 +33,6 @@ class MsgId(int):
     """The ID of a message. With a `unique_key`, `outcome` shows whether the message is new."""
 
     outcome: Literal["sent", "skipped", "replaced", "superseded"]
-    _kind: str | None = None
-    """The kind of the message, if that is not the kind that was sent."""
 
 
 @dataclass(frozen=True)
@@ -73,29 +52,23 @@ class Message(Generic[Result]):
 
 
 def send(conn: Connection, message: Message) -> MsgId:
-    sends = _label([message])
-    if _is_checked([message]):
-        return _parse_reply([message], _drivers.write(conn, *_checked_statement([message]), sends=sends))[0]
-    return _parse_id(_drivers.write(conn, _SEND, describe(message), sends=sends))
+    return _parse_id(_drivers.write(conn, _SEND, describe(message), sends=_label([message])))
 
 
 async def asend(conn: Connection, message: Message) -> MsgId:
-    sends = _label([message])
-    if _is_checked([message]):
-        return _parse_reply([message], await _drivers.awrite(conn, *_checked_statement([message]), sends=sends))[0]
-    return _parse_id(await _drivers.awrite(conn, _SEND, describe(message), sends=sends))
+    return _parse_id(await _drivers.awrite(conn, _SEND, describe(message), sends=_label([message])))
 
 
 def enqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Enqueues the results of `Job.prepare` atomically, and returns their IDs in input order."""
     messages = list(messages)
-    return _parse_reply(messages, _drivers.write(conn, *_statement(messages), sends=_label(messages)))
+    return _parse_ids(_drivers.write(conn, *_statement(messages), sends=_label(messages)))
 
 
 async def aenqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
     """Like `enqueue_batch`, for an asynchronous connection."""
     messages = list(messages)
-    return _parse_reply(messages, await _drivers.awrite(conn, *_statement(messages), sends=_label(messages)))
+    return _parse_ids(await _drivers.awrite(conn, *_statement(messages), sends=_label(messages)))
 
 
 def to_json(value: object) -> str:
@@ -155,9 +128,11 @@ def _parse_id(text: str) -> MsgId:
     return msg_id
 
 
+def _parse_ids(text: str) -> list[MsgId]:
+    return [_parse_id(part) for part in text.split(",") if part]
+
+
 def _statement(messages: Sequence[Message]) -> tuple[str, str]:
-    if _is_checked(messages):
-        return _checked_statement(messages)
     if _may_split(messages):
         return _parts.SEND, _parts.parameter(_settings(messages[0]), list(map(_payload, messages)))
     return _SEND_MANY, "\n".join(describe_all(messages))
@@ -172,44 +147,3 @@ def _may_split(messages: Sequence[Message]) -> bool:
         and len(set(map(_settings, messages))) == 1
         and messages[0]._options.keys().isdisjoint(("unique_key", "group_key", "exclusive_key"))
     )
-
-
-def _is_checked(messages: Sequence[Message]) -> bool:
-    """Returns whether to ask which kinds hold the unique keys. `describe_all` rejects what is not a message."""
-    for message in messages:
-        if isinstance(message, Message) and "unique_key" in message._options:
-            return _kinds.may_check(message.kind, len(messages))
-    return False
-
-
-def _checked_statement(messages: Sequence[Message]) -> tuple[str, str]:
-    lines = describe_all(messages)
-    keys = [(message.queue, message._options.get("unique_key")) for message in messages]
-    return _SEND_UNIQUE, "\n".join([*lines, to_json(keys)])
-
-
-def _parse_reply(messages: Sequence[Message], text: str) -> list[MsgId]:
-    sent, _, held = text.partition("\n")
-    msg_ids = [_parse_id(part) for part in sent.split(",") if part]
-    if held not in ("", "[]"):
-        holders = {(queue, key): kind for queue, kinds in json.loads(held) for key, kind in (kinds or {}).items()}
-        _report_other_kinds(messages, msg_ids, holders)
-    return msg_ids
-
-
-def _report_other_kinds(messages: Sequence[Message], msg_ids: list[MsgId], holders: dict[tuple[str, Any], str]) -> None:
-    for message, msg_id in zip(messages, msg_ids, strict=True):
-        key = (message.queue, message._options.get("unique_key"))
-        holder, is_skipped = holders.get(key), msg_id.outcome == "skipped"
-        if not is_skipped:
-            holders[key] = message.kind
-        if msg_id.outcome == "sent" or holder in (None, message.kind):
-            continue
-        if is_skipped:
-            msg_id._kind = holder
-        logger.warning(
-            "job %s (%s/%d) has the unique key of a job of the kind %s, so %s will not run. A key applies to the whole "
-            "queue: begin it with the job's kind",
-            *(message.kind, message.queue, msg_id, holder, message.kind if is_skipped else holder),
-            extra={"event": "unique_key_shared", "queue": message.queue, "kind": message.kind, "msg_id": int(msg_id)},
-        )

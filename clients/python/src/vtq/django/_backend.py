@@ -112,7 +112,7 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
             return result
         # The ID belongs to the job that has the unique key.
         stored = _results.read(self.database, task.queue_name, msg_id) if self.supports_get_result else None
-        holder = msg_id._kind or (stored or {}).get("task", task.module_path)
+        holder = (stored or {}).get("task", task.module_path)
         if holder != task.module_path:
             # No message has the ID 0.
             return _results.skipped(result, self._result_id(task.queue_name, 0), holder, msg_id)

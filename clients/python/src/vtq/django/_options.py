@@ -30,6 +30,7 @@ class TaskOptions(TypedDict, total=False):
     timeout: Duration
     delay: Duration
     unique_key: Key
+    unique_scope: Literal["kind", "queue"]
     unique_until: Literal["done", "started"]
     unique_for: Duration
     on_conflict: Literal["skip", "replace", "error"]
