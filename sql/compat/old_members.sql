@@ -10,7 +10,8 @@ SET search_path = pg_catalog, pg_temp
 SET enable_seqscan = off
 SET jit = off
 AS $$
-    SELECT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = $1 AND c.added_ct > 0 AND c.storage IS NULL)
+    -- The rows of a dropped queue have no storage either.
+    SELECT EXISTS (SELECT FROM vtq._batch_count AS c WHERE c.batch_id = $1 AND c.added_ct > 0 AND c.storage IS NULL AND c.queue <> '')
 $$;
 
 -- vtq._record_archived_successes: records the successes that only the archives show, as those before release 0.3.0.

@@ -5,10 +5,15 @@
 -- one of those tables, and otherwise as dropped.
 
 -- vtq._may_have_batch_waits: whether vtq._batch_wait can have rows. It needs no privilege.
--- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._may_have_batch_waits()
-RETURNS boolean LANGUAGE sql
-AS $$ SELECT pg_relation_size('vtq._batch_wait'::regclass, 'main') > 0 $$;
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN pg_relation_size('vtq._batch_wait'::regclass, 'main') > 0;
+END;
+$$;
 
 -- vtq._add_batch_wait: makes a batch count a queued message, unless it already does.
 --   batch_id  a batch that the caller has locked with vtq._lock_for_members

@@ -168,6 +168,11 @@ impl Session {
         self.run(&definition.replace(old, new)).await;
     }
 
+    /// Makes every read of the queue `q` one of those that begin with the aged messages.
+    pub(crate) async fn lead_with_aged(&self) {
+        self.rewrite("\"_q.claim\"", "random() < 0.25", "true").await;
+    }
+
     /// The major version of the server.
     pub(crate) async fn major(&self) -> i32 {
         self.value("SELECT current_setting('server_version_num')::integer / 10000").await

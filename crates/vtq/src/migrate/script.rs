@@ -21,7 +21,7 @@ const RELEASES: [(&str, usize); 8] = [
     ("0.5.0", 17),
     ("0.6.0", 19),
     ("0.7.0", 22),
-    ("0.8.0", 24),
+    ("0.8.0", 23),
 ];
 /// Stands for a database without vtq. Its script also upgrades every release.
 const NO_RELEASE: &str = "none";

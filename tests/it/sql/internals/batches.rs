@@ -69,7 +69,7 @@ async fn doctor_reports_batches_that_stay_open_or_are_not_finished() {
 
     apply_remedy(&s, "batch.not_finished").await;
     apply_remedy(&s, "batch.open").await;
-    assert_eq!(s.count("vtq.batches('succeeded')").await, 2);
+    assert_eq!((s.count("vtq.batches('succeeded')").await, s.count("vtq.batches('ended')").await), (1, 1));
 }
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn sweeps_reach_a_batch_behind_hundreds_of_unfinished_ones() {
 
     s.run("SELECT vtq.sweep('q') FROM generate_series(1, 60)").await;
 
-    assert_eq!(s.values::<i64>("SELECT batch_id FROM vtq.batches('succeeded')").await, [250, 150]);
+    assert_eq!(s.values::<i64>("SELECT batch_id FROM vtq.batches('ended')").await, [250, 150]);
 }
 
 #[tokio::test]

@@ -208,7 +208,7 @@ async fn retry_of_dead_letters_does_not_scan_the_queue() {
     let condition: String = s.value("SELECT vtq._taken_condition('q', 'q')").await;
 
     let explain = format!(
-        "EXPLAIN SELECT FROM (SELECT generate_series(1, 9999), random()::text) AS d (msg_id, unique_key) WHERE NOT {condition}"
+        "EXPLAIN SELECT FROM (SELECT generate_series(1, 9999), random()::text, text 'k') AS d (msg_id, unique_key, unique_kind) WHERE NOT {condition}"
     );
 
     assert!(!s.values::<String>(&explain).await.concat().contains("hashed"));

@@ -113,6 +113,7 @@ async fn front_in_the_future_is_ignored_and_corrected() {
 #[tokio::test]
 async fn read_position_in_the_future_hides_no_aged_message() {
     let s = filled(r#"{"priorities": [1, 0], "aging": "10 s"}"#, 1).await;
+    s.lead_with_aged().await;
     s.run("SELECT vtq.send('q', '2', priority => 1)").await;
 
     let first: Vec<i64> = s.values(&claim(1, 1, "'{infinity,infinity}', '{0,0}'")).await;

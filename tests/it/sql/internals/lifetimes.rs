@@ -33,6 +33,9 @@ async fn finish_jobs(s: &Session, job_ct: usize) {
         SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q');
         SELECT vtq.dead_letter('q', msg_id, read_ct) FROM vtq.read('q');
         SELECT vtq.batch_finish();
+        SELECT vtq.send('q', '1', unique_key => 'taken');
+        SELECT vtq.enqueue(jsonb_build_object('queue', 'q', 'payload', 1, 'unique_key', 'taken', 'batch_id', b)), vtq.batch_seal(b)
+        FROM vtq.batch_create() AS b;
         SELECT vtq.signal('inbox', msg_id, 'early') FROM vtq.inbox;
         SELECT vtq.move_all('inbox', 'q', '{}'); SELECT vtq.cancel_all('q', '{}');
         SELECT vtq._announce_sleep('{q}', gen_random_uuid()::text, '1 min')";

@@ -22,16 +22,16 @@ async fn among_many_queues() -> Session {
 }
 
 #[tokio::test]
-async fn new_queue_has_at_most_43_relations() {
+async fn new_queue_has_at_most_44_relations() {
     let s = Session::new().await;
     let before = s.count("pg_class").await;
 
     s.run("SELECT vtq.create_queue('q')").await;
-    assert_eq!(s.count("pg_class").await - before, 39);
+    assert_eq!(s.count("pg_class").await - before, 40);
 
     // Maintenance adds the next archive partition.
     maintained(&s).await;
-    assert_eq!(s.count("pg_class").await - before, 39 + 4);
+    assert_eq!(s.count("pg_class").await - before, 40 + 4);
 }
 
 #[tokio::test]

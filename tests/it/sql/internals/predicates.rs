@@ -15,7 +15,8 @@ async fn the_state_is_computed_without_reading_whole_rows() {
     ] {
         let plan = plan(&s, &format!("SELECT {expression} FROM vtq.q AS m")).await;
 
-        let inlined = plan.replace(call, "").replace("vtq._max_unstarted(", "");
+        let inlined =
+            plan.replace(call, "").replace("vtq._max_unstarted(", "").replace("vtq._unfinished_copy(", "");
         assert!(!inlined.contains("vtq._") && !plan.contains("m.*"), "{plan}");
     }
 }

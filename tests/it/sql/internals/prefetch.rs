@@ -72,6 +72,7 @@ async fn places_count_across_priorities_and_keys() {
 async fn aged_last_attempt_ends_the_read_before_a_higher_priority() {
     for function in FUNCTIONS {
         let s = Session::with_queue(r#"{"priorities": [1, 0], "aging": "1 min"}"#).await;
+        s.lead_with_aged().await;
         send(&s, "1, 1, 5", ", priority => (n = 3)::integer").await;
         s.run("UPDATE vtq.q SET ready_at = ready_at - interval '1 h', vt = vt - interval '1 h' WHERE priority = 0").await;
 

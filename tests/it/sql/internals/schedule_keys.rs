@@ -110,11 +110,11 @@ async fn a_worker_role_sends_keyed_runs_only_through_the_owners_functions() {
     owner.run(&format!("SELECT vtq.grant('q', '{name}', 'fire'); {COMPLETE}")).await;
     assert_eq!(fire(&worker, 3).await, 1);
 
-    owner.run(&format!("ALTER FUNCTION vtq.\"_q.enqueue\" OWNER TO {name}")).await;
+    owner.run(&format!("ALTER FUNCTION vtq.\"_q.enqueue_v2\" OWNER TO {name}")).await;
     assert!(
         worker.refusal(&call(4)).await.starts_with("42501 only the owner of queue \"q\" can send schedule")
     );
-    owner.run("ALTER FUNCTION vtq.\"_q.enqueue\" OWNER TO CURRENT_USER").await;
+    owner.run("ALTER FUNCTION vtq.\"_q.enqueue_v2\" OWNER TO CURRENT_USER").await;
 
     owner.run(&format!("SELECT vtq.grant('q', '{name}', 'send_unique'); {COMPLETE}")).await;
     assert_eq!([fire(&worker, 4).await, fire(&worker, 5).await], [1, 0]);

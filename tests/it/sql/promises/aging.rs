@@ -22,11 +22,6 @@ async fn refill(s: &Session) {
     .await;
 }
 
-/// Makes every read one of those that begin with the aged messages.
-async fn lead_with_aged(s: &Session) {
-    s.rewrite("\"_q.claim\"", "random() < 0.25", "true").await;
-}
-
 /// Lets time pass for all that is in the queue.
 async fn pass(s: &Session, length: &str) {
     s.run(&format!(
@@ -106,7 +101,7 @@ async fn aged_priority_with_the_oldest_message_is_read_first() {
     let expected = ["0/5", "0/4", "9/3", "5/2", "9/0", "5/0"];
     let by_priority = ["9/3", "9/0", "5/2", "5/0", "0/5", "0/4"];
     assert_eq!(s.values::<String>("SELECT message #>> '{}' FROM vtq.peek('q', 9)").await, by_priority);
-    lead_with_aged(&s).await;
+    s.lead_with_aged().await;
     assert_eq!(s.values::<String>("SELECT message #>> '{}' FROM vtq.read('q', '1 min', 9)").await, expected);
 }
 
@@ -121,7 +116,7 @@ async fn single_reads_deliver_aged_messages_oldest_first() {
         .await;
     }
 
-    lead_with_aged(&s).await;
+    s.lead_with_aged().await;
     for hours in (2..=7).rev() {
         assert_eq!(
             s.values::<String>("SELECT message #>> '{}' FROM vtq.read('q')").await,
@@ -136,7 +131,7 @@ async fn read_position_applies_only_to_its_priority() {
     s.run("SELECT vtq.send_batch('q', '{1,2,3}', priority => 0); SELECT vtq.send_batch('q', '{4,5}', priority => 1)").await;
     s.run("UPDATE vtq.q SET ready_at = ready_at - '2 h'::interval, vt = vt - '2 h'::interval WHERE priority = 0").await;
 
-    lead_with_aged(&s).await;
+    s.lead_with_aged().await;
     // As a worker does: it was handed 1 of the low level, and then 2, 4.
     assert_eq!(s.read(1).await, [1]);
     let read = "SELECT r.msg_id FROM (SELECT ready_at, msg_id FROM vtq.q WHERE msg_id = 1) AS f,
@@ -151,7 +146,7 @@ async fn aging_counts_from_when_a_message_is_due() {
         .await;
     // Sent long ago, with a delay that has just ended.
     s.run("UPDATE vtq.q SET enqueued_at = enqueued_at - '9 h'::interval").await;
-    lead_with_aged(&s).await;
+    s.lead_with_aged().await;
 
     assert_eq!(s.read(1).await, [2]);
 }

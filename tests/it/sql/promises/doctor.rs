@@ -70,7 +70,7 @@ async fn remedy_recreates_a_missing_index_identically() {
     let secondary = "SELECT indexname::text FROM pg_indexes
         WHERE schemaname = 'vtq' AND tablename ~ '^q' AND indexname !~ '_pkey$'";
     let indexes: Vec<String> = s.values(secondary).await;
-    assert_eq!(indexes.len(), 11);
+    assert_eq!(indexes.len(), 12);
 
     for index in indexes {
         s.run(&format!("DROP INDEX vtq.{index}")).await;

@@ -53,6 +53,7 @@ async fn a_batch_keeps_its_order_when_one_of_its_keys_is_released_during_the_sen
     s.run("COMMIT").await;
 
     assert_eq!(sending.await.unwrap(), json!([{"count": 2}]));
+    s.run("SELECT vtq.ack_one('q', 1, 1)").await;
     assert_eq!(drain(&s, "q").await, "1 2");
 }
 

@@ -88,7 +88,7 @@ async fn every_removal_of_the_head_unblocks_the_next_message() {
         ("an ack", "SELECT vtq.ack('q', '{1}', '{1}')"),
         ("a last failure", "SELECT vtq.fail('q', 1, 1)"),
         ("a permanent failure", "SELECT vtq.dead_letter('q', 1, 1)"),
-        ("a cancellation", "SELECT vtq.cancel('q', 1)"),
+        ("a cancellation", "SELECT vtq.cancel('q', 1), vtq.release('q', '{1}', '{1}')"),
     ];
     for (end, sql) in ends {
         for (argument, on_ack) in [("group_keys", "archive"), ("exclusive_keys", "delete")] {

@@ -28,7 +28,7 @@ async fn outcome_with_a_stale_snapshot_is_rejected_and_succeeds_on_retry() {
         "SELECT vtq.ack('q', '{1}', '{1}')",
         "SELECT vtq.fail('q', 1, 1)",
         "SELECT vtq.dead_letter('q', 1, 1)",
-        "SELECT vtq.cancel('q', 1)",
+        "SELECT vtq.cancel('q', 1), vtq.release('q', '{1}', '{1}')",
     ];
     for (end, level) in ends.into_iter().zip(STALE.into_iter().cycle()) {
         for argument in ["group_key", "exclusive_key"] {

@@ -48,6 +48,7 @@ async fn aged_messages_of_a_range_run_first() {
     let age = "UPDATE vtq.q SET ready_at = now() + priority * interval '1 h', vt = now() + priority * interval '1 h'
         WHERE priority IN (-7, -90)";
     let s = after(RANGE, &[&send_all(""), age]).await;
+    s.lead_with_aged().await;
 
     let others = (-100..=100).rev().filter(|p| ![-7, -90].contains(p));
     assert_eq!(drain(&s, "q").await, joined([-90, -7].into_iter().chain(others)));

@@ -30,7 +30,7 @@ async fn role_without_grants_can_call_no_function() {
     for call in calls {
         // With nothing removed, `after_removal` would have nothing to do. A send would reject a message that is null.
         let call = call
-            .replace("NULL::vtq._removal[]", "'{\"(1,,,g:g,1,head,,)\"}'")
+            .replace("NULL::vtq._removal[]", "'{\"(1,,,g:g,1,head,,,,)\"}'")
             .replace("\"(NULL::jsonb,", "\"('1',");
         let refusal = s.refusal(&call).await;
         // Any role may call a per-queue function, which stops at the first table or helper that it needs.

@@ -151,7 +151,10 @@ async fn concurrent_sweeps_redrives_and_purges_process_each_message_once() {
     .await;
 
     assert_eq!(four_concurrently(&s, "SELECT dead FROM vtq.sweep('q', 7)").await, 600);
-    assert_eq!(four_concurrently(&s, "SELECT vtq.redrive_all('q', 7)").await, 600);
+    assert_eq!(
+        four_concurrently(&s, r#"SELECT vtq.redrive_all('q', 7, '{"reason": "expired"}')"#).await,
+        600
+    );
     assert_eq!(s.count("vtq.q").await, 600);
     s.run("SELECT vtq.dead_letter('q', r.msg_id, r.read_ct) FROM vtq.read('q', qty => 600) AS r").await;
     assert_eq!(four_concurrently(&s, "SELECT vtq.dlq_purge('q', older_than => '0', qty => 7)").await, 600);
