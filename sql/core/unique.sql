@@ -143,6 +143,14 @@ CREATE OR REPLACE FUNCTION vtq._keeps_key(m anyelement)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$ SELECT vtq._deadline(m) IS NULL AND (m.unique_until = 'done' OR NOT vtq._was_delivered(m)) $$;
 
+-- vtq._may_have_former_holders: whether a queue can have a message that has released its key, or a row in vtq._taken.
+--   taken_size, freed_size   the sizes of vtq._taken and of the index _<queue>_freed; null if that is missing
+-- It is much faster than a query. An index that has only its first page has never had an entry.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._may_have_former_holders(taken_size bigint, freed_size bigint)
+RETURNS boolean LANGUAGE sql STABLE PARALLEL SAFE
+AS $$ SELECT taken_size > 0 OR (freed_size = current_setting('block_size')::bigint) IS NOT TRUE $$;
+
 -- vtq._reserves_key: whether a row t of vtq._taken keeps a key from being sent at this time, because of unique_for.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._reserves_key(t anyelement, queue text, unique_key text, at timestamptz)

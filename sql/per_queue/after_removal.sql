@@ -20,6 +20,7 @@ DECLARE
     is_recorded boolean;
     following_ids bigint[];
     may_miss_copy boolean;
+    freed_size bigint;
     final vtq._removal[];
     head_lanes text[];
     head_positions bigint[];
@@ -61,14 +62,19 @@ BEGIN
         is_success := reason IN ('done', 'moved') AND (has_unique_for OR has_table_privilege('vtq._taken'::regclass, 'SELECT'));
         is_recorded := is_success;
         -- A REPEATABLE READ transaction does not see an older copy that was sent after it began, so it assumes that there is one.
-        may_miss_copy := is_recorded AND NOT vtq._sees_all()
+        may_miss_copy := is_recorded AND current_setting('transaction_isolation') <> 'read committed' AND NOT vtq._sees_all()
             AND has_table_privilege('vtq._taken'::regclass, 'INSERT') AND has_table_privilege('vtq._taken'::regclass, 'UPDATE');
     END IF;
     IF is_recorded AND NOT has_unique_for AND NOT may_miss_copy THEN
         -- Most queues have no such copy of any key. A large index may be full of dead rows, and is not scanned.
-        is_recorded := pg_relation_size(to_regclass('vtq."_QUEUE_freed"'), 'main') > vtq._small_key_index_size() OR EXISTS (
-            SELECT FROM vtq."QUEUE" AS m WHERE m.is_key_free UNION ALL SELECT FROM vtq._taken AS t WHERE t.queue = 'QUEUE'
-        );
+        freed_size := pg_relation_size(to_regclass('vtq."_QUEUE_freed"'), 'main');
+        IF NOT vtq._may_have_former_holders(pg_relation_size('vtq._taken', 'main'), freed_size) THEN
+            is_recorded := false;
+        ELSIF (freed_size > vtq._small_key_index_size()) IS NOT TRUE THEN
+            is_recorded := EXISTS (
+                SELECT FROM vtq."QUEUE" AS m WHERE m.is_key_free UNION ALL SELECT FROM vtq._taken AS t WHERE t.queue = 'QUEUE'
+            );
+        END IF;
     END IF;
     IF is_recorded THEN
         final := ARRAY(
@@ -146,7 +152,8 @@ BEGIN
             PERFORM vtq._count_dropped('QUEUE', batch_ids, 1);
         END IF;
     END IF;
-    IF has_unique_keys AND reason = 'done' AND vtq._may_have_batch_waits() THEN
+    -- A call of vtq._may_have_batch_waits would cost four times as much.
+    IF has_unique_keys AND reason = 'done' AND pg_relation_size('vtq._batch_wait', 'main') > 0 THEN
         PERFORM vtq._end_batch_waits('QUEUE', ARRAY(SELECT n.msg_id FROM unnest(removed) AS n WHERE n.unique_key IS NOT NULL));
     END IF;
 

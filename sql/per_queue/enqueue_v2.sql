@@ -25,7 +25,8 @@ DECLARE
     inserted_kinds text[];
     candidate_kinds text[] := kinds;
     following bigint[];
-    reserved bigint[];
+    reserved bigint[] := '{}';
+    may_miss_copy boolean := false;
     i integer;
     next integer := 1;
 BEGIN
@@ -88,29 +89,28 @@ BEGIN
 
     -- 3. The message that had a key may have succeeded during the insert, and left the key reserved. Or a copy with a
     -- higher ID was sent and started meanwhile. The holder must be the newest copy, so the caller then draws a new ID.
-    reserved := ARRAY(
-        SELECT n.msg_id FROM unnest(inserted_ids, inserted_keys, inserted_kinds) AS n (msg_id, key, kind)
-        WHERE EXISTS (
-            SELECT FROM vtq._taken AS t WHERE vtq._reserves_key(t, 'QUEUE', n.key, at) AND vtq._kinds_conflict(t.unique_kind, n.kind)
-            OFFSET 0
-        ) OR EXISTS (
-            SELECT FROM vtq."QUEUE" AS m
-            WHERE m.unique_key = n.key AND m.is_key_free AND m.msg_id > n.msg_id AND vtq._kinds_conflict(m.unique_kind, n.kind)
-            OFFSET 0
-        )
-    );
+    -- Also find the replacements that may have to wait for an older copy. An old snapshot may not show that copy.
+    IF is_replacement THEN
+        may_miss_copy := NOT vtq._sees_all();
+    END IF;
+    IF may_miss_copy
+        OR vtq._may_have_former_holders(pg_relation_size('vtq._taken', 'main'), pg_relation_size(to_regclass('vtq."_QUEUE_freed"'), 'main'))
+    THEN
+        SELECT coalesce(array_agg(n.msg_id) FILTER (WHERE f.has_newer OR EXISTS (
+                SELECT FROM vtq._taken AS t WHERE vtq._reserves_key(t, 'QUEUE', n.key, at) AND vtq._kinds_conflict(t.unique_kind, n.kind)
+                OFFSET 0
+            )), '{}'),
+            array_agg(n.msg_id) FILTER (WHERE is_replacement AND (may_miss_copy OR f.has_newer IS NOT NULL))
+        INTO reserved, following
+        FROM unnest(inserted_ids, inserted_keys, inserted_kinds) AS n (msg_id, key, kind)
+        CROSS JOIN LATERAL (
+            SELECT bool_or(m.msg_id > n.msg_id AND vtq._kinds_conflict(m.unique_kind, n.kind)) FROM vtq."QUEUE" AS m
+            WHERE m.unique_key = n.key AND m.is_key_free AND m.msg_id > CASE WHEN is_replacement THEN 0 ELSE n.msg_id END
+        ) AS f (has_newer)
+        WHERE n.key IS NOT NULL;
+    END IF;
     IF reserved <> '{}' THEN
         DELETE FROM vtq."QUEUE" AS m WHERE m.msg_id = ANY (reserved);
-    END IF;
-
-    -- 4. Mark the replacements that may have to wait for an older copy. An old snapshot may not show that copy.
-    IF is_replacement THEN
-        following := ARRAY(
-            SELECT n.msg_id FROM unnest(inserted_ids, inserted_keys) AS n (msg_id, key)
-            WHERE n.key IS NOT NULL AND (
-                NOT (SELECT vtq._sees_all()) OR EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE m.unique_key = n.key AND m.is_key_free OFFSET 0)
-            )
-        );
     END IF;
     IF following <> '{}' THEN
         UPDATE vtq."QUEUE" AS m SET started_read_ct = -1 WHERE m.msg_id = ANY (following);

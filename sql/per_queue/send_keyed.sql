@@ -87,8 +87,12 @@ BEGIN
     WHERE q.queue = 'QUEUE' AND NOT EXISTS (SELECT FROM vtq._taken AS t WHERE vtq._reserves_key(t, 'QUEUE', new_key, sent_at))
     ON CONFLICT (unique_key, coalesce(unique_kind, '')) WHERE unique_key IS NOT NULL AND NOT is_key_free DO NOTHING
     RETURNING m.msg_id, 'sent' INTO id, outcome;
-    -- See steps 3 and 4 of enqueue_v2.sql.
-    IF FOUND AND EXISTS (
+    -- See step 3 of enqueue_v2.sql.
+    IF NOT FOUND OR on_conflict IS DISTINCT FROM 'replace'
+        AND NOT vtq._may_have_former_holders(pg_relation_size('vtq._taken', 'main'), pg_relation_size(to_regclass('vtq."_QUEUE_freed"'), 'main'))
+    THEN
+        RETURN;
+    ELSIF EXISTS (
         SELECT FROM vtq._taken AS t WHERE vtq._reserves_key(t, 'QUEUE', new_key, sent_at)
         UNION ALL
         SELECT FROM vtq."QUEUE" AS m WHERE m.unique_key = new_key AND m.is_key_free AND m.msg_id > id

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::sql::history::{after, drain};
 use crate::sql::role::Role;
 use crate::sql::session::Session;
 
@@ -162,4 +163,22 @@ async fn one_renewal_reports_the_state_of_each_lease_in_the_order_of_its_argumen
     let extended: Vec<i64> =
         s.values("SELECT msg_id FROM vtq.q WHERE vt > now() + '30 min' ORDER BY 1").await;
     assert_eq!(extended, [1, 2]);
+}
+
+#[tokio::test]
+async fn worker_keeps_extending_the_lease_of_a_cancelled_job() {
+    let send = "SELECT vtq.send_batch('q', '{1,2}', exclusive_keys => '{k,k}')";
+    let s = after(
+        "{}",
+        &[send, "SELECT vtq.read('q', '1 min', holder => 7)", "SELECT vtq.cancel_with_undo('q', 1)"],
+    )
+    .await;
+
+    assert_eq!(
+        s.value::<String>("SELECT state FROM vtq._renew('q', '{1}', '{1}', '1 h', '{t}', 7)").await,
+        "cancelled"
+    );
+    assert!(s.value::<bool>("SELECT vt > now() + '50 min' FROM vtq.q WHERE msg_id = 1").await);
+    assert_eq!(s.count("vtq._release_interrupted('q', '{1}', '{1}', 7)").await, 0);
+    assert_eq!(drain(&s, "q").await, "2");
 }

@@ -67,17 +67,3 @@ async fn undo_runs_the_job_again_after_its_handler_has_stopped() {
     s.run("UPDATE vtq.q SET vt = clock_timestamp() WHERE msg_id = 1").await;
     assert_eq!(drain(&s, "q").await, "1 2");
 }
-
-#[tokio::test]
-async fn worker_keeps_extending_the_lease_of_a_cancelled_job() {
-    let send = "SELECT vtq.send_batch('q', '{1,2}', exclusive_keys => '{k,k}')";
-    let s = after("{}", &[send, "SELECT vtq.read('q', '1 min', holder => 7)", CANCEL]).await;
-
-    assert_eq!(
-        s.value::<String>("SELECT state FROM vtq._renew('q', '{1}', '{1}', '1 h', '{t}', 7)").await,
-        "cancelled"
-    );
-    assert!(s.value::<bool>("SELECT vt > now() + '50 min' FROM vtq.q WHERE msg_id = 1").await);
-    assert_eq!(s.count("vtq._release_interrupted('q', '{1}', '{1}', 7)").await, 0);
-    assert_eq!(drain(&s, "q").await, "2");
-}

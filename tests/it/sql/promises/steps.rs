@@ -543,7 +543,7 @@ async fn roles_reach_only_the_steps_of_their_queues() {
 }
 
 #[tokio::test]
-async fn sender_that_may_not_resume_a_dead_parent_leaves_its_batch_to_others() {
+async fn batch_that_a_sender_ends_also_ends_the_step_of_its_dead_parent() {
     let s = parent().await;
     let sender = Role::create(&s, "sender").await;
     let grants = "unnest('{q,kids}'::text[]) AS queue, unnest('{send_unique,batch}'::text[]) AS purpose";
@@ -557,9 +557,9 @@ async fn sender_that_may_not_resume_a_dead_parent_leaves_its_batch_to_others() {
     sender.drop(&s).await;
     assert_eq!(
         s.row("SELECT state, error FROM vtq.batch_status(1)").await,
-        json!({"state": "sealed", "error": null})
+        json!({"state": "succeeded", "error": null})
     );
-    assert_eq!(s.values::<i64>("SELECT vtq.batch_finish()").await, [1]);
+    assert_eq!(s.values::<String>("SELECT state FROM vtq.steps('q', 1)").await, ["done"]);
 }
 
 #[tokio::test]

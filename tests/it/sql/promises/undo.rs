@@ -107,7 +107,7 @@ async fn restored_messages_keep_the_order_of_their_group() {
     let s = Session::with_queue("{}").await;
     s.run("SELECT vtq.send('q', to_jsonb(n), group_key => 'g') FROM generate_series(1, 3) AS n").await;
     assert_eq!(s.read(9).await, [1]);
-    s.run("SELECT vtq.cancel_all('q', '{}')").await;
+    s.run("SELECT vtq.cancel_all('q', '{}'), vtq.release('q', '{1}', '{1}')").await;
 
     s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
@@ -182,7 +182,7 @@ async fn long_group_is_restored_in_order() {
     s.run("SELECT count(vtq.send('q', to_jsonb(n), group_key => 'g')) FROM generate_series(1, 500) AS n")
         .await;
     assert_eq!(s.read(1).await, [1]);
-    s.run("SELECT vtq.cancel_all('q', '{}')").await;
+    s.run("SELECT vtq.cancel_all('q', '{}'), vtq.release('q', '{1}', '{1}')").await;
 
     s.run(&format!("SELECT vtq.undo('q', {})", s.last_act().await)).await;
 
