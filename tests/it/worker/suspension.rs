@@ -23,7 +23,7 @@ async fn no_branch_of_a_select_runs_until_its_wait_has_ended() {
     let handler = typed(|_: i64, context: Context| async move {
         tokio::select! {
             _ = context.wait::<IgnoredAny>("approved", DAY) => {}
-            _ = context.sleep("deadline", DAY) => {}
+            _ = context.wait::<IgnoredAny>("rejected", DAY) => {}
         }
         BRANCHES.fetch_add(1, Ordering::SeqCst);
     });
