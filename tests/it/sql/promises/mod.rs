@@ -14,7 +14,6 @@ mod batches;
 mod bulk;
 #[cfg(feature = "all-tests")]
 mod bulk_retry;
-#[cfg(feature = "all-tests")]
 mod cancelled_keys;
 #[cfg(feature = "all-tests")]
 mod causes;
@@ -61,7 +60,6 @@ mod health;
 mod ids;
 #[cfg(feature = "all-tests")]
 mod inline;
-#[cfg(feature = "all-tests")]
 mod key_kinds;
 #[cfg(feature = "all-tests")]
 mod keys;
@@ -113,7 +111,6 @@ mod release;
 mod rename;
 #[cfg(feature = "all-tests")]
 mod repeated_calls;
-#[cfg(feature = "all-tests")]
 mod replacements;
 #[cfg(feature = "all-tests")]
 mod reschedule;
