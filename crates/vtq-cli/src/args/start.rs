@@ -106,7 +106,8 @@ pub(crate) struct StartArgs {
     /// Status 429 uses no attempt until the 300th delivery, and gets the default backoff. Redirects are not followed.
     /// The first 4 KiB of an error response are stored with the attempt.
     ///
-    /// If the URL contains a secret, set VTQ_URL instead, because `ps` shows command lines.
+    /// If the URL contains a secret, set VTQ_URL instead, because `ps` shows command lines. VTQ_URL_SECRET signs the
+    /// requests as Standard Webhooks, with each whsec_ secret that it lists. VTQ_URL_HEADERS adds one `Name: value` per line.
     #[arg(long, group = "handler", env = "VTQ_URL", hide_env_values = true, value_name = "URL")]
     #[arg(help_heading = "Handler")]
     pub(crate) url: Option<Secret>,

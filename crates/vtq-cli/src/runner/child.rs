@@ -20,6 +20,7 @@ use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
 use super::guard::Guard;
+use crate::environment::{URL_HEADERS, URL_SECRET};
 use crate::{huge_pages, traceparent};
 
 /// How often to check whether a group has exited. The kernel only reports the exit of its leader.
@@ -168,6 +169,7 @@ impl Program {
 pub(super) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.process_group(0).kill_on_drop(true);
+    command.env_remove(URL_SECRET).env_remove(URL_HEADERS);
     // The worker's own trace context is not the parent of its messages.
     for name in traceparent::NAMES {
         command.env_remove(name.to_uppercase());

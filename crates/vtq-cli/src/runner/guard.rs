@@ -19,6 +19,8 @@ use nix::unistd::Pid;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::environment::{URL_HEADERS, URL_SECRET};
+
 /// The script exits when the pipe closes. A signal also makes `read` fail, and the trap then runs before the next command.
 const SCRIPT: &str = r#"
 trap '' PIPE
@@ -114,6 +116,7 @@ fn start(reports: watch::Sender<Reports>) -> io::Result<(Child, PipeWriter)> {
     thread::Builder::new().name("vtq-guard-reports".into()).spawn(move || read_reports(output, &reports))?;
     let mut shell = Command::new("sh");
     shell.args(["-c", SCRIPT, "vtq-guard"]).process_group(0);
+    shell.env_remove(URL_SECRET).env_remove(URL_HEADERS);
     shell.stdin(stdin).stdout(stdout).stderr(Stdio::null());
     Ok((shell.spawn()?, pipe))
 }

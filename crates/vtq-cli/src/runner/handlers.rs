@@ -134,7 +134,8 @@ fn runner(
             ("--pipe".to_owned(), Runner::Pipe(Pipe::new(program(line), args, log, shutdown)))
         }
         (_, _, Some(address)) => {
-            let post = Post::new(address, args.finals.clone().unwrap_or_default(), shutdown.clone())?;
+            let finals = args.finals.clone().unwrap_or_default();
+            let post = Post::new(address, &url::Credentials::from_environment(), finals, shutdown.clone())?;
             let post = if args.once { post } else { post.wait_for_receiver() };
             (format!("--url {}", post.origin()), Runner::Post(post))
         }

@@ -1,11 +1,13 @@
 //! `--url`: a POST per message.
 
+mod credentials;
 mod escapes;
 mod outage;
 mod probe;
 mod response;
 mod retry_after;
 mod secrets;
+mod signature;
 
 use std::fmt;
 use std::io;
@@ -17,13 +19,16 @@ use reqwest::{Client, ClientBuilder, Url, redirect};
 use vtq::worker::{Availability, Outcome};
 use vtq::{Context, Failure, Message, events};
 
+pub(super) use self::credentials::Credentials;
 use self::outage::Outage;
 use self::response::HttpResponse;
 use self::secrets::Secrets;
+use self::signature::Signer;
 use super::run_result::{self, RunResult};
 use super::shutdown::Shutdown;
 use crate::args::secret::Secret;
 use crate::args::start::FinalStatuses;
+use crate::environment::URL_HEADERS;
 use crate::output::escape;
 use crate::traceparent;
 
@@ -44,6 +49,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct Post {
     client: Client,
     url: Url,
+    fixed_headers: HeaderMap,
+    signer: Signer,
     secrets: Secrets,
     finals: FinalStatuses,
     shutdown: Shutdown,
@@ -60,8 +67,13 @@ impl fmt::Debug for Post {
 }
 
 impl Post {
-    /// Validates the URL. The client honors the proxy variables, such as `HTTPS_PROXY` and `NO_PROXY`.
-    pub(super) fn new(address: &Secret, finals: FinalStatuses, shutdown: Shutdown) -> anyhow::Result<Self> {
+    /// Validates the URL and the credentials. The client honors the proxy variables, such as `HTTPS_PROXY` and `NO_PROXY`.
+    pub(super) fn new(
+        address: &Secret,
+        credentials: &Credentials,
+        finals: FinalStatuses,
+        shutdown: Shutdown,
+    ) -> anyhow::Result<Self> {
         // The errors do not quote the URL, because a mistyped URL may still contain a secret.
         let url = Url::parse(address.as_str()).context("--url must be a URL such as https://host/path")?;
         if !matches!(url.scheme(), "http" | "https") {
@@ -73,10 +85,17 @@ impl Post {
             .context("cannot set up the HTTP client for --url")?;
         let example = client.post(url.clone()).build().map_err(reqwest::Error::without_url);
         let example = example.context("cannot build a request for --url")?;
-        let secrets = Secrets::of(&url, example.headers().get(AUTHORIZATION));
+        let (signer, fixed_headers) = (Signer::new(credentials)?, credentials.parse_headers()?);
+        let authorization = example.headers().get(AUTHORIZATION);
+        if authorization.is_some() && fixed_headers.contains_key(AUTHORIZATION) {
+            bail!("{URL_HEADERS} sets Authorization, and so does the user name in --url: remove one of them");
+        }
+        let secrets = Secrets::of(&url, authorization).with(credentials.signing_secrets(), &fixed_headers);
         Ok(Self {
             client,
             url,
+            fixed_headers,
+            signer,
             secrets,
             finals,
             shutdown,
@@ -97,7 +116,7 @@ impl Post {
     }
 
     pub(super) async fn run(&self, message: Message, context: &Context) -> RunResult {
-        let headers = match headers(&message, context) {
+        let headers = match self.request_headers(&message, context) {
             Ok(headers) => headers,
             Err(error) => return RunResult::failed("headers", Failure::permanent(error.to_string())),
         };
@@ -134,6 +153,13 @@ impl Post {
             }
             Err(error) => self.no_answer(&error.without_url()),
         }
+    }
+
+    fn request_headers(&self, message: &Message, context: &Context) -> anyhow::Result<HeaderMap> {
+        let mut headers = headers(message, context)?;
+        headers.extend(self.fixed_headers.clone());
+        self.signer.sign(context.queue(), message, &mut headers)?;
+        Ok(headers)
     }
 
     fn may_be_starting(&self, error: &reqwest::Error) -> bool {
@@ -268,11 +294,18 @@ mod tests {
     #[test]
     fn an_address_is_checked_and_never_quoted() {
         for bad in ["S3CRET", "ftp://u:S3CRET@host/", "http://u:S3CRET@/x"] {
-            let error = Post::new(&bad.into(), FinalStatuses::default(), Shutdown::default()).expect_err(bad);
+            let error = Post::new(
+                &bad.into(),
+                &Credentials::default(),
+                FinalStatuses::default(),
+                Shutdown::default(),
+            )
+            .expect_err(bad);
             assert!(!format!("{error:#}").contains("S3CRET"), "{error:#}");
         }
         let post = Post::new(
             &"https://u:S3CRET@host:8443/S3CRET?k=S3CRET".into(),
+            &Credentials::default(),
             FinalStatuses::default(),
             Shutdown::default(),
         )

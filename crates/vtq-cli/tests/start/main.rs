@@ -40,6 +40,8 @@ mod server;
 #[cfg(feature = "all-tests")]
 mod signal;
 #[cfg(feature = "all-tests")]
+mod signatures;
+#[cfg(feature = "all-tests")]
 mod socket;
 mod spawn;
 #[cfg(feature = "all-tests")]

@@ -4,12 +4,17 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use nix::sys::signal::Signal;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use prost::Message;
 use vtq_tests::{own_cluster, wait_until};
 
 use crate::server::Server;
 use crate::worker::{LIMIT, Worker, World};
 
 const TOKEN: &str = "MK_TOKEN";
+/// The key of a signature is base64, which has no underscore.
+const SIGNING_KEY: &str = "MKxSIGNATURE";
+const HEADERS: &str = "X-Key: MK_HEADER\nX-Token: Bearer MK_BEARER";
 const COMMANDS: [&str; 14] = [
     "migrate",
     "queues",
@@ -38,10 +43,11 @@ const PAGES: [&str; 8] = [
 ];
 
 /// Starts the program with its most detailed log.
-fn start(world: &World, database: &str, line: &str, receiver: Option<&str>) -> Worker {
+fn start(world: &World, database: &str, line: &str, variables: &[(&str, &str)]) -> Worker {
     let mut command = world.vtq(&line.split(' ').collect::<Vec<_>>());
     command.arg("-vv").env("DATABASE_URL", database).env("VTQ_TOKEN", TOKEN);
-    Worker::start(command.envs(receiver.map(|url| ("VTQ_URL", url))))
+    command.env("VTQ_URL_SECRET", format!("whsec_{SIGNING_KEY}")).env("VTQ_URL_HEADERS", HEADERS);
+    Worker::start(command.envs(variables.iter().copied()))
 }
 
 async fn output_of(process: Worker) -> String {
@@ -54,9 +60,9 @@ async fn output_of(process: Worker) -> String {
 async fn inspect(world: &World, database: &str) -> String {
     let mut output = String::new();
     for line in COMMANDS {
-        output += &output_of(start(world, database, line, None)).await;
+        output += &output_of(start(world, database, line, &[])).await;
     }
-    let server = start(world, database, "serve 127.0.0.1:0 --allow read,act", None);
+    let server = start(world, database, "serve 127.0.0.1:0 --allow read,act", &[]);
     let address = server.http_address().await;
     for (path, token) in PAGES.map(|path| (path, TOKEN)).into_iter().chain([("/?token=MK_WRONG", "MK_WRONG")])
     {
@@ -71,7 +77,8 @@ async fn inspect(world: &World, database: &str) -> String {
 
 #[track_caller]
 fn assert_no_marker(output: &str) {
-    let leaks: Vec<_> = output.lines().filter(|line| line.contains("MK_")).collect();
+    let leaks: Vec<_> =
+        output.lines().filter(|line| line.contains("MK_") || line.contains(SIGNING_KEY)).collect();
     assert!(leaks.is_empty(), "{leaks:#?}");
 }
 
@@ -83,9 +90,13 @@ async fn failing_receivers_and_handlers_reveal_no_secret() {
         vtq.set_queue('q', '{"on_dead": {"queue": "alerts", "chat": true}}'), vtq.send('q', '1')"#;
     client.batch_execute(setup).await.unwrap();
     let receiver = Server::start(|request| {
-        let quoted = format!("no route for {} with {:?}", request.line, request.header("authorization"));
+        let token = request.header("x-token")?.trim_start_matches("Bearer ");
+        let known = [request.header("authorization")?, request.header("x-key")?, token, SIGNING_KEY];
+        let quoted = format!("no route for {} with {known:?}", request.line);
         Some(("404 Not Found".into(), quoted.replace('&', "&amp;").replace('/', r"\/").replace('_', "&#95;")))
     });
+    let collector = Server::start(|_| Some(("200 OK".into(), String::new())));
+    let endpoint = collector.url_of("");
     let database = world.db.url();
     let mut output = String::new();
 
@@ -94,8 +105,16 @@ async fn failing_receivers_and_handlers_reveal_no_secret() {
             .url_of(&format!("/MK_PATH/{queue}?v=1&key=MK_QUERY"))
             .replace("//", "//app:MK_PASSWORD@");
         let line = format!("start --queues {queue} --once --http 127.0.0.1:0");
-        output += &output_of(start(&world, database, &line, Some(&url))).await;
+        let variables = [("VTQ_URL", url.as_str()), ("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint)];
+        output += &output_of(start(&world, database, &line, &variables)).await;
     }
+    let exports = collector
+        .requests()
+        .into_iter()
+        .map(|request| ExportTraceServiceRequest::decode(&*request.bytes).unwrap());
+    let traces = format!("{:#?}", exports.collect::<Vec<_>>());
+    assert!(traces.contains("process q") && traces.contains("process alerts"), "{traces}");
+    output += &traces;
     output += &inspect(&world, database).await;
     world.send("2").await;
     let _failing = world.start(&["--pipe", "echo MK_PRINTED >&2; exit 1"]);
@@ -121,9 +140,9 @@ async fn rejected_database_password_is_never_shown() {
         format!("postgres://app:MK_DATABASE@127.0.0.1:{}/postgres?sslmode=disable", cluster.port());
 
     let mut output = inspect(&world, &database).await;
-    output += &output_of(start(&world, &database, "start --queues q --once --exec true", None)).await;
-    output += &output_of(start(&world, &database.replace("sslmode", "ssl_mood"), "queues", None)).await;
-    output += &output_of(start(&world, &database.replace("postgres:", "mysql:"), "queues", None)).await;
+    output += &output_of(start(&world, &database, "start --queues q --once --exec true", &[])).await;
+    output += &output_of(start(&world, &database.replace("sslmode", "ssl_mood"), "queues", &[])).await;
+    output += &output_of(start(&world, &database.replace("postgres:", "mysql:"), "queues", &[])).await;
 
     assert!(output.contains("password authentication failed"), "{output}");
     assert_no_marker(&output);

@@ -27,7 +27,7 @@ const THROTTLED_DELIVERY_LIMIT: i32 = 300;
 pub(super) struct HttpResponse {
     status: StatusCode,
     retry_after: Option<Duration>,
-    /// The start of the body, with the URL's secrets redacted.
+    /// The start of the body, with the secrets redacted.
     text: String,
     /// Whether the body was truncated, as when the receiver is stopped before it finishes.
     is_broken: bool,
@@ -37,7 +37,7 @@ impl HttpResponse {
     pub(super) async fn read(mut response: Response, secrets: &Secrets, context: &Context) -> Self {
         let (status, retry_after) = (response.status(), retry_after(response.headers()));
         if status.is_success() && context.wants_result() {
-            let is_broken = read_result(response, context).await.is_err();
+            let is_broken = read_result(response, secrets, context).await.is_err();
             return Self { status, retry_after, text: String::new(), is_broken };
         }
         let mut kept = Vec::new();
@@ -101,13 +101,16 @@ impl HttpResponse {
 }
 
 /// Reads the body as the message's result. Only the attempt's timeout limits how long that may take.
-async fn read_result(mut response: Response, context: &Context) -> reqwest::Result<()> {
+async fn read_result(mut response: Response, secrets: &Secrets, context: &Context) -> reqwest::Result<()> {
     let mut body = Vec::new();
     while body.len() <= MAX_RESULT_BYTES
         && let Some(chunk) = response.chunk().await?
     {
         body.extend_from_slice(&chunk);
     }
+    // Redacting could shorten a truncated body until it fits.
+    let body =
+        if body.len() > MAX_RESULT_BYTES { body.as_slice().into() } else { secrets.hide_in_result(&body) };
     result::set_from_bytes(&body, "the response body", context);
     Ok(())
 }

@@ -1,11 +1,13 @@
-//! Redacts the secrets of the `--url` from response texts.
+//! Redacts the secrets of `--url` and its credentials from response texts.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use reqwest::Url;
-use reqwest::header::HeaderValue;
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 
 use super::escapes::Unescaped;
+use super::signature::SECRET_PREFIX;
 
 /// Shorter strings are not redacted, because they would match inside ordinary words.
 const SHORTEST: usize = 4;
@@ -13,9 +15,13 @@ const SHORTEST: usize = 4;
 /// A path segment of at least this length may be a key. Shorter segments are usually ordinary words.
 const KEY: usize = 16;
 
-/// The parts of a URL that may be secret. Receivers often quote them, as in "Cannot POST /hook?key=...".
+/// The parts of a request that may be secret. Receivers often quote them, as in "Cannot POST /hook?key=...".
 #[derive(Clone)]
-pub(super) struct Secrets(Vec<Unescaped>);
+pub(super) struct Secrets {
+    all: Vec<Unescaped>,
+    /// The credentials that are too long to occur in a result by chance.
+    keys: Vec<Unescaped>,
+}
 
 // `Debug` is not derived, because it would print the secrets.
 impl fmt::Debug for Secrets {
@@ -41,28 +47,58 @@ impl Secrets {
         );
         let credentials = authorization.and_then(|value| value.to_str().ok()?.split_once(' '));
         pieces.extend(credentials.map(|(_, value)| value.to_owned()));
-        let forms = pieces.iter().flat_map(|piece| Unescaped::layers(piece));
-        Self(forms.filter(|form| form.len() >= SHORTEST).collect())
+        Self { all: forms(pieces.iter().map(String::as_str), SHORTEST), keys: Vec::new() }
+    }
+
+    /// Adds the secrets for signatures, and the values of the fixed headers.
+    pub(super) fn with<'a>(mut self, signing: impl Iterator<Item = &'a str>, headers: &'a HeaderMap) -> Self {
+        let mut pieces: Vec<&str> = signing.map(|secret| secret.trim_start_matches(SECRET_PREFIX)).collect();
+        let private = headers.iter().filter(|(name, _)| ![ACCEPT, CONTENT_TYPE].contains(name));
+        for value in private.filter_map(|(_, value)| value.to_str().ok()) {
+            pieces.push(value);
+            // A receiver may quote only a part, such as the token of `Bearer TOKEN`, or one value of `a=1; b=2`.
+            let parts = value.split([' ', ',', ';', '=', '"']);
+            pieces.extend(parts.filter(|part| !["Basic", "Bearer"].contains(part)));
+        }
+        self.all.extend(forms(pieces.iter().copied(), SHORTEST));
+        self.keys = forms(pieces.into_iter(), KEY);
+        self
     }
 
     /// Redacts the secrets in a text, also where they are escaped.
     pub(super) fn hide(&self, text: &str) -> String {
-        let mut found = Vec::new();
-        for layer in Unescaped::layers(text) {
-            found.extend(self.0.iter().flat_map(|secret| layer.find(secret)));
-        }
-        found.sort_by_key(|range| range.start);
-        let (mut hidden, mut end) = (String::new(), 0);
-        for range in found {
-            // One secret may contain another.
-            if range.start >= end {
-                hidden.push_str(&text[end..text.floor_char_boundary(range.start)]);
-                hidden.push('…');
-            }
-            end = end.max(text.ceil_char_boundary(range.end));
-        }
-        hidden + &text[end..]
+        redact(&self.all, text)
     }
+
+    /// Redacts only the long credentials, because a program depends on the rest of a result.
+    pub(super) fn hide_in_result<'a>(&self, body: &'a [u8]) -> Cow<'a, [u8]> {
+        match str::from_utf8(body) {
+            Ok(text) if !self.keys.is_empty() => redact(&self.keys, text).into_bytes().into(),
+            _ => body.into(),
+        }
+    }
+}
+
+fn forms<'a>(pieces: impl Iterator<Item = &'a str>, shortest: usize) -> Vec<Unescaped> {
+    pieces.flat_map(Unescaped::layers).filter(|form| form.len() >= shortest).collect()
+}
+
+fn redact(secrets: &[Unescaped], text: &str) -> String {
+    let mut found = Vec::new();
+    for layer in Unescaped::layers(text) {
+        found.extend(secrets.iter().flat_map(|secret| layer.find(secret)));
+    }
+    found.sort_by_key(|range| range.start);
+    let (mut hidden, mut end) = (String::new(), 0);
+    for range in found {
+        // One secret may contain another.
+        if range.start >= end {
+            hidden.push_str(&text[end..text.floor_char_boundary(range.start)]);
+            hidden.push('…');
+        }
+        end = end.max(text.ceil_char_boundary(range.end));
+    }
+    hidden + &text[end..]
 }
 
 #[cfg(test)]
