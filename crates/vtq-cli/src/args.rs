@@ -1,5 +1,6 @@
 //! Defines and parses the command line. The doc comments of the argument types are the `--help` text.
 
+pub(crate) mod archive;
 pub(crate) mod batch;
 pub(crate) mod bench;
 pub(crate) mod demo;
@@ -119,6 +120,8 @@ pub(crate) enum Command {
     Signal(signal::SignalArgs),
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
+    #[command(subcommand)]
+    Archive(archive::ArchiveCommand),
     Undo(undo::UndoArgs),
     Maintain(MaintainArgs),
     Bench(bench::BenchArgs),

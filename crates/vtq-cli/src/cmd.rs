@@ -1,5 +1,6 @@
 //! The commands, one module each. No command imports another: shared code is in `support/`.
 
+mod archive;
 mod attempts;
 mod audit;
 mod backoff;
@@ -42,6 +43,7 @@ mod undo;
 
 use opentelemetry_0_33::trace::FutureExt;
 
+use crate::args::archive::ArchiveCommand;
 use crate::args::batch::BatchCommand;
 use crate::args::dlq::DlqCommand;
 use crate::args::import::ImportCommand;
@@ -99,6 +101,7 @@ fn is_read_only(command: &Command) -> bool {
         Command::Move(args) => args.many.dry_run,
         Command::Dlq(DlqCommand::RetryAll(args)) => args.dry_run,
         Command::Dlq(DlqCommand::Purge(args)) => args.dry_run,
+        Command::Archive(ArchiveCommand::Purge(args)) => args.dry_run,
         _ => false,
     }
 }
@@ -116,6 +119,7 @@ fn stops_gracefully(command: &Command) -> bool {
         Command::Move(args) => args.many.is_given() && !args.many.dry_run,
         Command::Dlq(DlqCommand::RetryAll(args)) => !args.dry_run,
         Command::Dlq(DlqCommand::Purge(args)) => !args.dry_run,
+        Command::Archive(ArchiveCommand::Purge(args)) => !args.dry_run,
         Command::Dlq(DlqCommand::Continue(_) | DlqCommand::Export(_) | DlqCommand::Import(_)) => true,
         _ => false,
     }
@@ -168,6 +172,9 @@ async fn dispatch(global: &Global, command: Command, interrupt: &Interrupt) -> a
         Command::Resend(args) => resend::run(global, output, &args).await,
         Command::Signal(args) => signal::run(global, output, &args).await,
         Command::Dlq(command) => dlq::run(global, output, command, interrupt).await,
+        Command::Archive(ArchiveCommand::Purge(args)) => {
+            archive::purge(global, output, &args, interrupt).await
+        }
         Command::Undo(args) => undo::run(global, output, &args, interrupt).await,
         Command::Maintain(args) => maintain::run(global, output, &args).await,
         Command::Bench(args) => bench::run(global, output, args, interrupt).await,

@@ -112,6 +112,7 @@ const GROUPS: [(&str, &[&str]); 13] = [
             "dlq_purge",
             "try_on_dead",
             "dlq_purge_all",
+            "archive_purge",
         ],
     ),
     (

@@ -12,9 +12,9 @@ const COMMON: [&str; 11] =
 
 /// The other commands, by topic. A test checks that no command is missing.
 const OTHERS: [(&str, &[&str]); 5] = [
-    ("Inspect", &["search", "status", "explain", "attempts", "keys", "lint", "backoff", "health"]),
+    ("Inspect", &["search", "status", "explain", "attempts", "keys", "lint", "backoff", "health", "bench"]),
     ("Manage", &["pause", "resume", "retry", "cancel", "move", "resend", "reschedule", "undo", "batch"]),
-    ("Administer", &["schedule", "topic", "grant", "revoke", "import", "maintain", "shards", "bench"]),
+    ("Administer", &["schedule", "topic", "grant", "revoke", "import", "maintain", "archive", "shards"]),
     ("Script", &["read", "peek", "ack", "fail", "extend", "defer", "release", "result", "signal"]),
     ("Integrate", &["token", "audit", "mcp", "completions"]),
 ];

@@ -10,6 +10,8 @@ mod advice;
 #[cfg(feature = "all-tests")]
 mod all_queues;
 #[cfg(feature = "all-tests")]
+mod archive;
+#[cfg(feature = "all-tests")]
 mod batch;
 #[cfg(feature = "all-tests")]
 mod bench;

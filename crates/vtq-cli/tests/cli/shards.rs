@@ -134,3 +134,19 @@ async fn status_check_requires_a_worker_on_every_shard() {
     two.0[1].sql(register).await;
     two.run("status q --check").done();
 }
+
+#[tokio::test]
+async fn archive_is_purged_on_every_shard() {
+    let two = Two::joined().await;
+    for shard in &two.0 {
+        shard.sql("SELECT vtq.send('q', '7'), vtq.send('q', '8')").await;
+        shard.sql("SELECT count(vtq.ack_one('q', msg_id, read_ct)) FROM vtq.read('q', qty => 2)").await;
+    }
+
+    assert_eq!(two.run("archive purge q --message 7").done(), "2 messages purged");
+
+    for shard in &two.0 {
+        assert_eq!(shard.sql("SELECT string_agg(message::text, ' ') FROM vtq.q_archive").await, "8");
+        assert_eq!(shard.sql("SELECT count(*) FROM vtq.audit_log(action => 'archive_purge')").await, "1");
+    }
+}

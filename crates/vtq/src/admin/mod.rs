@@ -13,6 +13,7 @@
 //! | Control and audit HTTP access | [`Vtq::create_token`](crate::Vtq::create_token), [`Vtq::audit_log`](crate::Vtq::audit_log) |
 //! | Install or upgrade the schema | [`Vtq::migrate`](crate::Vtq::migrate), [`SchemaState`] |
 
+mod archive;
 mod audit;
 mod backlog;
 pub(crate) mod bulk;

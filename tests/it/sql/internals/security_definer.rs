@@ -365,6 +365,7 @@ async fn security_definer_functions_search_pg_temp_last() {
         "_archive_ahead",
         "_cancel_batch_as_owner",
         "_due_as_owner",
+        "_erase_as_owner",
         "_failed_as_owner",
         "_finish_as_owner",
         "_fire_as_owner",
