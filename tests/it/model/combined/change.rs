@@ -25,6 +25,8 @@ pub(super) struct Changes {
     pub(super) slots: BTreeMap<Id, bool>,
     pub(super) inserted: BTreeSet<Id>,
     pub(super) archived: BTreeSet<Id>,
+    /// The rows that were deleted from an archive.
+    pub(super) erased: BTreeSet<Id>,
     /// Whether the call has truncated its queue's table, which logs no rows.
     pub(super) is_truncated: bool,
     /// The steps that were added or changed: the queue's current name, the `msg_id` and the step's name.
@@ -83,7 +85,8 @@ impl Changes {
                 "truncated" => changes.is_truncated = true,
                 "dead" => drop(changes.dead.insert(id, exists.then(|| (payload(), number(6))))),
                 "saved" => drop(changes.saved.insert((number(4), id), exists)),
-                _ => changes.archived.extend(exists.then_some(id)),
+                _ if exists => drop(changes.archived.insert(id)),
+                _ => drop(changes.erased.insert(id)),
             }
         }
         changes
@@ -105,6 +108,7 @@ impl Changes {
         self.queued.is_empty()
             && self.dead.is_empty()
             && self.saved.is_empty()
+            && self.erased.is_empty()
             && self.slots.is_empty()
             && self.steps.is_empty()
             && !self.has_deleted_steps

@@ -43,6 +43,9 @@ pub(super) const BY_ID_STEPS: &str =
     "vtq.reschedule vtq.reschedule_by_key vtq.cancel_with_undo vtq._cancel_by_payload";
 pub(super) const FAMILY_STEPS: &str = "vtq.redrive_family";
 
+/// The further step of the seeds with `ERASING_SEED`.
+pub(super) const ERASING_STEPS: &str = "vtq.archive_purge";
+
 /// The model calls this too, but a history is too short for any retention to remove a message.
 const STEPS_WITHOUT_WRITES: &str = "vtq.maintain";
 
@@ -105,6 +108,7 @@ async fn every_public_function_that_writes_messages_is_a_step_or_an_exception() 
         TRY_STEPS,
         BY_ID_STEPS,
         FAMILY_STEPS,
+        ERASING_STEPS,
         STEPS_WITHOUT_WRITES,
         RESULT_STEPS,
         OTHERS,

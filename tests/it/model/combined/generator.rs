@@ -38,6 +38,9 @@ pub(super) const FIRST_TRY_SEED: u64 = 1 << 43;
 /// Added to any other seed, this also generates the calls of `by_id`.
 pub(super) const BY_ID_SEED: u64 = 1 << 44;
 
+/// Added to a seed, this also purges archived messages.
+pub(super) const ERASING_SEED: u64 = 1 << 55;
+
 /// Added to a seed without steps, this begins the history with more lanes than an admission takes.
 pub(super) const MANY_KEYS_SEED: u64 = 1 << 45;
 
@@ -221,6 +224,7 @@ pub(super) struct Generator {
     has_steps: bool,
     has_tries: bool,
     has_calls_by_id: bool,
+    erases: bool,
     /// The kinds that unique keys can have. 0 stands for none.
     key_kinds: [u8; 2],
 }
@@ -228,6 +232,7 @@ pub(super) struct Generator {
 impl Generator {
     pub(super) fn new(seed: u64) -> (Self, Setup) {
         let mut rng = StdRng::seed_from_u64(seed);
+        let (erases, seed) = (seed & ERASING_SEED != 0, seed & !ERASING_SEED);
         let (has_calls_by_id, seed) = (seed & BY_ID_SEED != 0, seed & !BY_ID_SEED);
         let (has_many_keys, seed) = (seed & MANY_KEYS_SEED != 0, seed & !MANY_KEYS_SEED);
         let (has_floors, seed) = (seed & FLOORS_SEED != 0, seed & !FLOORS_SEED);
@@ -328,6 +333,7 @@ impl Generator {
             has_steps,
             has_tries: seed >= FIRST_TRY_SEED,
             has_calls_by_id,
+            erases,
             key_kinds: if has_kinds { [1, if seed.is_multiple_of(2) { 2 } else { 0 }] } else { [0, 0] },
         };
         if has_family {
@@ -391,6 +397,12 @@ impl Generator {
             && self.rng.random_bool(if self.has_steps { 0.02 } else { 0.15 })
         {
             return Some(Step::Await);
+        }
+        if self.erases
+            && self.rng.random_bool(0.15)
+            && let Some(message) = history.transactions.view(session).archived.values().choose(&mut self.rng)
+        {
+            return Some(Step::Call(session, message.id.0, Call::PurgeArchived { n: message.payload.n }));
         }
         if self.copies && self.rng.random_bool(if self.has_steps { 0.01 } else { 0.1 }) {
             return self.copy(session, &history.transactions.view(session));

@@ -31,6 +31,7 @@ const SEEDS: u64 = 30;
 const ADMIN_SEEDS: u64 = 14;
 const STEP_SEEDS: u64 = 20;
 const BY_ID_SEEDS: u64 = 8;
+const ERASING_SEEDS: u64 = 4;
 const MANY_KEYS_SEEDS: u64 = 2;
 const FLOORS_SEEDS: u64 = 12;
 const RANGE_SEEDS: u64 = 10;
@@ -102,6 +103,11 @@ async fn histories_that_reschedule_follow_the_rules() {
 async fn histories_that_retry_families_follow_the_rules() {
     let needed = format!("{} retried_family", coverage::FAMILY_STEPS);
     search_seeds(generator::BY_ID_SEED + generator::FIRST_STEP_SEED, BY_ID_SEEDS, &needed).await;
+}
+
+#[tokio::test]
+async fn histories_that_purge_the_archive_follow_the_rules() {
+    search_seeds(generator::ERASING_SEED, ERASING_SEEDS, coverage::ERASING_STEPS).await;
 }
 
 #[tokio::test]

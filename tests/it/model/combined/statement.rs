@@ -59,6 +59,7 @@ impl Statement {
             | Call::RedriveFamily { n }
             | Call::Purge { n }
             | Call::Resend { n, .. }
+            | Call::PurgeArchived { n }
             | Call::Import { n, .. }
             | Call::Redrive(Redrive { filter: Filter::Payload(n), .. }) => vec![*n],
             _ => Vec::new(),
@@ -67,7 +68,8 @@ impl Statement {
             call,
             Call::Settle { is_stale: true, .. } | Call::Handle { is_stale: true, .. }
         ));
-        let stored = if matches!(call, Call::Resend { .. }) { &world.archived } else { &world.messages };
+        let is_archived = matches!(call, Call::Resend { .. } | Call::PurgeArchived { .. });
+        let stored = if is_archived { &world.archived } else { &world.messages };
         let named = stored.values().filter(|m| m.id.0 == queue && ns.contains(&m.payload.n));
         let named =
             named.filter(|m| !matches!(&call, Call::Handle { request, .. } if !request.is_valid(m, world)));
@@ -96,7 +98,7 @@ impl Statement {
             | Call::CreateQueue
             | Call::RenameQueue(_) => None,
             // Only the owner may maintain tables that have a trigger, such as the one that logs changes.
-            Call::Maintain | Call::ExpireSteps => None,
+            Call::Maintain | Call::ExpireSteps | Call::PurgeArchived { .. } => None,
             Call::Import { .. } => None,
             Call::Signal { .. } | Call::SignalByKey { .. } => Some("signal"),
             Call::Handle { request: Request::Start { .. } | Request::CancelChildren { .. }, .. } => {
@@ -151,6 +153,7 @@ impl Statement {
                 )
                 .replace("..", ".")
             }
+            Call::PurgeArchived { .. } => format!(r#"vtq.archive_purge('{q}', '{{"msg_id": {id}}}')"#),
             Call::Resend { offset, .. } => {
                 format!("vtq.resend('{q}', '{{{id}}}' /* offset {offset} in {} */)", self.queue)
             }

@@ -46,6 +46,9 @@ pub(super) enum Call {
         n: i64,
         offset: i64,
     },
+    PurgeArchived {
+        n: i64,
+    },
     Read {
         reader: Reader,
         qty: usize,

@@ -15,11 +15,11 @@ const HISTORY: &str = r#"
     SELECT vtq.request_result('first', vtq.send('first', jsonb_build_object('who', who))) FROM unnest('{ann,bob}'::text[]) AS who;
     SELECT vtq.dead_letter('first', msg_id, read_ct, 'permanent_failure', jsonb_build_object('message', message ->> 'who'))
     FROM vtq.read('first', qty => 2);
-    SELECT vtq.redrive_to('first', 'q', '{}');
+    SELECT vtq.redrive_with('first', '{}', to_queue => 'q');
     SELECT vtq.signal('q', msg_id, 'go', message) FROM vtq.q ORDER BY msg_id;
     SELECT vtq.dead_letter('q', msg_id, read_ct, 'permanent_failure', jsonb_build_object('message', message ->> 'who'))
     FROM vtq.read('q', qty => 2);
-    SELECT vtq.redrive_batch('q', '{}')"#;
+    SELECT vtq.redrive_with('q', '{}', patch => '{"fixed": true}')"#;
 
 async fn tables_with(s: &Session, word: &str) -> Vec<String> {
     s.values(&format!(
@@ -36,8 +36,9 @@ async fn operator_erases_every_copy_of_the_matching_jobs_and_nothing_else() {
     let s = Session::with_queue("{}").await;
     s.run(HISTORY).await;
     s.run(
-        r#"SELECT vtq._enqueue_idempotently(jsonb_build_array(jsonb_build_object('payload', m)), '{"queue": "q"}', 't', md5(who), who, who),
-            vtq.batch_seal(vtq.batch_create(on_end => jsonb_build_object('queue', 'q', 'payload', m)))
+        r#"SELECT vtq._enqueue_idempotently(jsonb_build_array(jsonb_build_object('payload', m)), '{"queue": "q"}', 't', md5(who), who, who)
+        FROM unnest('{ann,bob}'::text[]) AS who, jsonb_build_object('who', who) AS m;
+        SELECT vtq.batch_seal(vtq.batch_create(on_end => jsonb_build_object('queue', 'q', 'payload', m)))
         FROM unnest('{ann,bob}'::text[]) AS who, jsonb_build_object('who', who) AS m"#,
     )
     .await;
@@ -89,4 +90,22 @@ async fn purge_continues_at_its_cursor_and_leaves_queued_messages() {
     for arguments in ["NULL", r#"'{"state": "ready"}'"#, r#"'{"mesage": 1}'"#, "'{}', 0"] {
         assert_eq!(s.code(&format!("SELECT vtq.archive_purge('q', {arguments})")).await, "22023");
     }
+}
+
+#[tokio::test]
+async fn parent_still_gets_the_result_of_a_purged_child() {
+    let s = Session::with_queue("{}").await;
+    let complete_one = "SELECT vtq.ack_with_result('q', msg_id, read_ct, message) FROM vtq.read('q')";
+    s.run(
+        r#"SELECT vtq.send('q', '0'); SELECT vtq.read('q');
+        SELECT vtq.step_start('q', 1, 1, 'parts', '[{"queue": "q", "payload": 1}, {"queue": "q", "payload": 2}]')"#,
+    )
+    .await;
+    s.run(complete_one).await;
+
+    assert_eq!(s.value::<i64>("SELECT purged FROM vtq.archive_purge('q', '{}')").await, 1);
+
+    s.run(complete_one).await;
+    s.run("SELECT vtq.batch_finish()").await;
+    assert_eq!(s.value::<String>("SELECT value::text FROM vtq.steps('q', 1)").await, "[1, 2]");
 }

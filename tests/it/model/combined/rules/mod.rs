@@ -13,6 +13,7 @@ macro_rules! ensure {
     };
 }
 
+mod archive;
 mod batch;
 mod bulk;
 mod by_id;
@@ -96,6 +97,7 @@ impl<'a> Check<'a> {
             Call::Send(send) => self.send(send)?,
             Call::Publish { send, receivers, offset } => self.publish(send, receivers, *offset)?,
             Call::Resend { offset, .. } => self.resend(*offset)?,
+            Call::PurgeArchived { .. } => self.purge_archived()?,
             Call::Read { reader, qty } => self.read(*reader, *qty)?,
             Call::Settle { outcome, .. } => self.settle(*outcome)?,
             Call::PgmqDelete { .. } => self.remove_one(true)?,
