@@ -1,6 +1,6 @@
 -- The Idempotency-Key of the HTTP API. A key records its request and the IDs that it has sent.
 
--- vtq._enqueue_idempotently: vtq.enqueue, unless this sender has used the key before.
+-- vtq._enqueue_idempotently: vtq._enqueue_as, unless this sender has used the key before.
 --   messages, defaults   as in vtq.enqueue: an array, and an object with the queue
 --   sender     the name of the token
 --   key        the Idempotency-Key, which has no line feed
@@ -42,7 +42,7 @@ BEGIN
         RETURN;
     END IF;
     SELECT array_agg(e.msg_id ORDER BY e.place) AS ids, array_agg(e.outcome ORDER BY e.place) AS outcomes INTO sent
-    FROM vtq.enqueue(messages, defaults) AS e;
+    FROM vtq._enqueue_as(messages, defaults, sender) AS e;
     name := vtq._current_name(name);
     DELETE FROM vtq._idempotency_key AS k WHERE k.queue = name AND k.unique_key = own_key AND earlier.has_ended;
     INSERT INTO vtq._idempotency_key (queue, unique_key, digest, msg_ids, shard_key, sent_at, check_at)

@@ -112,6 +112,9 @@ BEGIN
         END IF;
         GET DIAGNOSTICS changed_ct = ROW_COUNT;
         IF changed_ct > 0 THEN
+            IF outcome = 'replaced' THEN
+                PERFORM vtq._forget_other_sender(queue, msg_id);
+            END IF;
             IF outcome = 'replaced' AND due > at AND holder.has_turn THEN
                 PERFORM vtq._give_up_turn(queue, ARRAY[msg_id]);
             END IF;

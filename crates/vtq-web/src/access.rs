@@ -73,6 +73,8 @@ enum Lack {
     AllQueues,
     /// The queue that a job has moved to. The caller may not know its name.
     NewQueue,
+    /// The right to a result, which a token without the scope `read` has only for its own messages.
+    Result,
 }
 
 impl fmt::Display for Denied {
@@ -88,6 +90,11 @@ impl fmt::Display for Denied {
             (Some(token), Lack::NewQueue) => {
                 write!(f, "the job has moved to a queue that token \"{token}\" does not apply to")
             }
+            (Some(token), Lack::Result) => write!(
+                f,
+                "token \"{token}\" lacks the scope read, so it gets only the results that it has requested for its \
+                 own messages with keep_result_seconds, until they expire"
+            ),
             (None, _) => write!(f, "this request needs a token with the scope {}", self.scope),
         }
     }
@@ -161,7 +168,7 @@ impl Access {
         Rights { may_read: self.has(Scope::Read), may_act: self.has(Scope::Operate) }
     }
 
-    fn has(&self, scope: Scope) -> bool {
+    pub(crate) fn has(&self, scope: Scope) -> bool {
         self.caller.scopes.iter().any(|own| own.includes(scope))
     }
 
@@ -186,6 +193,15 @@ impl Access {
     /// The rejection of a signal for a job that has left the caller's queues.
     pub(crate) fn denied_after_move(&self) -> Denied {
         self.denied(Scope::Send, Lack::NewQueue)
+    }
+
+    /// Returns the permissions for the result of one message. Its sender may read that without the scope `read`.
+    pub(crate) fn for_result(&self, is_sender: bool) -> Result<Self, Denied> {
+        if !is_sender {
+            return Err(self.denied(Scope::Read, Lack::Result));
+        }
+        let caller = Caller { scopes: vec![Scope::Read], ..Caller::clone(&self.caller) };
+        Ok(Self { caller: Arc::new(caller), ..self.clone() })
     }
 
     fn denied(&self, scope: Scope, lack: Lack) -> Denied {

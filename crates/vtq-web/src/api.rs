@@ -62,7 +62,6 @@ pub(crate) fn router(
         (Scope::View, routes!(queues::list_queues)),
         (Scope::View, routes!(queues::get_queue)),
         (Scope::View, routes!(messages::get_message)),
-        (Scope::Read, routes!(results::get_result)),
         (Scope::View, routes!(batches::get_batch)),
         (Scope::View, routes!(dead_letters::list_dead_letters)),
         (Scope::View, routes!(schedules::list_schedules)),
@@ -83,8 +82,9 @@ pub(crate) fn router(
         (Scope::Operate, routes!(dead_letters::retry_dead_letters)),
         (Scope::Operate, routes!(dead_letters::purge_dead_letters)),
     ];
-    let add = |router: OpenApiRouter<_>, (scope, route)| router.routes(with_scope(&api, scope, route));
+    let add = |router: OpenApiRouter<_>, (scope, route)| router.routes(with_scope(&api, scope, None, route));
     let all = routes.into_iter().fold(OpenApiRouter::with_openapi(description::preamble()), add);
+    let all = all.routes(with_scope(&api, Scope::Read, Some(Scope::Send), routes!(results::get_result)));
     let (router, description) = all.split_for_parts();
     router
         .route("/openapi.json", get(description::serve).layer(Extension(Arc::new(description))))
@@ -105,11 +105,16 @@ pub(crate) fn router(
 
 type Route = UtoipaMethodRouter<Arc<Api>>;
 
-/// Makes a route require a scope, and adds the scope and the common errors to its description.
-fn with_scope(api: &Arc<Api>, scope: Scope, (schemas, mut paths, handler): Route) -> Route {
+/// Makes a route require a scope or its alternative, and adds them and the common errors to its description.
+fn with_scope(
+    api: &Arc<Api>,
+    scope: Scope,
+    alternative: Option<Scope>,
+    (schemas, mut paths, handler): Route,
+) -> Route {
     for operation in paths.paths.values_mut().flat_map(|item| [&mut item.get, &mut item.post]).flatten() {
-        description::complete(operation, scope);
+        description::complete(operation, [scope].into_iter().chain(alternative));
     }
-    let check = middleware::from_fn_with_state((api.clone(), scope), authorize::check);
+    let check = middleware::from_fn_with_state((api.clone(), scope, alternative), authorize::check);
     (schemas, paths, handler.route_layer(check))
 }

@@ -170,6 +170,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (25, "add_holds"),
             (26, "record_idempotent_sends"),
             (27, "record_worker_kinds"),
+            (28, "record_result_senders"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -263,6 +264,7 @@ async fn second_migration_changes_nothing() {
         "add_holds",
         "record_idempotent_sends",
         "record_worker_kinds",
+        "record_result_senders",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

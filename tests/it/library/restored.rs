@@ -29,7 +29,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 27] = [
+const ALL: [(i32, &str); 28] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -57,6 +57,7 @@ const ALL: [(i32, &str); 27] = [
     (25, "add_holds"),
     (26, "record_idempotent_sends"),
     (27, "record_worker_kinds"),
+    (28, "record_result_senders"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

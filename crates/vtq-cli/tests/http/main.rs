@@ -34,6 +34,8 @@ mod messages;
 #[cfg(feature = "all-tests")]
 mod overview;
 #[cfg(feature = "all-tests")]
+mod own_results;
+#[cfg(feature = "all-tests")]
 mod reports;
 mod restart;
 #[cfg(feature = "all-tests")]

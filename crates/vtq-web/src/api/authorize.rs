@@ -51,17 +51,17 @@ impl<S: Sync> FromRequestParts<S> for Target {
     }
 }
 
-/// Requires the scope, for the queue in the path if there is one. It runs before the body is read. Afterwards it records
-/// what the caller has viewed.
+/// Requires the scope or its alternative, for the queue in the path if there is one. It runs before the body is read.
+/// Afterwards it records what the caller has viewed.
 pub(super) async fn check(
-    State((api, scope)): State<(Arc<Api>, Scope)>,
+    State((api, scope, alternative)): State<(Arc<Api>, Scope, Option<Scope>)>,
     request: Request,
     next: Next,
 ) -> Response {
     // Some webhook sources send their password only after a challenge. Browsers are not challenged, because they would
     // ask for the password and then add it to the requests of other sites.
     let offers_basic = scope == Scope::Send && !request.headers().contains_key(ORIGIN);
-    let mut response = run(&api, scope, request, next).await.into_response();
+    let mut response = run(&api, scope, alternative, request, next).await.into_response();
     if offers_basic
         && response.status() == StatusCode::UNAUTHORIZED
         && let Entry::Occupied(mut challenges) = response.headers_mut().entry(WWW_AUTHENTICATE)
@@ -73,7 +73,13 @@ pub(super) async fn check(
     response
 }
 
-async fn run(api: &Api, scope: Scope, request: Request, next: Next) -> Result<Response, Problem> {
+async fn run(
+    api: &Api,
+    scope: Scope,
+    alternative: Option<Scope>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     let headers = &parts.headers;
     let secret: Option<Arc<str>> =
@@ -88,6 +94,7 @@ async fn run(api: &Api, scope: Scope, request: Request, next: Next) -> Result<Re
         }
     };
     let access = api.auth.access(caller, &format!("{}{}", PATH, parts.uri.path()), None);
+    let scope = alternative.filter(|other| !access.has(scope) && access.has(*other)).unwrap_or(scope);
     access.require_scope(scope)?;
     let params = RawPathParams::from_request_parts(&mut parts, &()).await;
     let params = params.map_err(|rejection| Problem::invalid(rejection.body_text()))?;

@@ -35,9 +35,10 @@ pub(super) fn preamble() -> OpenApi {
         .build()
 }
 
-/// Adds the scope and the common errors to an operation.
-pub(super) fn complete(operation: &mut Operation, scope: Scope) {
-    operation.security = Some(vec![SecurityRequirement::new("token", [scope.as_str()])]);
+/// Adds the scopes, of which a token needs one, and the common errors to an operation.
+pub(super) fn complete(operation: &mut Operation, scopes: impl Iterator<Item = Scope>) {
+    operation.security =
+        Some(scopes.map(|scope| SecurityRequirement::new("token", [scope.as_str()])).collect());
     problem::describe(operation);
     // An optional body is described as "null or X", which client generators cannot omit. `required` says enough.
     let Some(RefOr::T(body)) = &mut operation.request_body else { return };

@@ -10,12 +10,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
+use vtq::admin::Scope;
 
 use super::authorize::Target;
 use super::extract::{Json, MessageParam, Path, QueueParam, query};
 use super::problem::Problem;
 use super::state::Api;
-use crate::access::Field;
+use crate::access::{Access, Field};
 use crate::shutdown::StopWaiting;
 
 #[derive(Deserialize, IntoParams)]
@@ -44,7 +45,8 @@ pub(super) struct JobResult {
 
 /// Get or wait for a result
 ///
-/// The message must have been sent with `options.keep_result_seconds`.
+/// The message must have been sent with `options.keep_result_seconds`. A token with only the scope `send` gets the
+/// results of the messages that it has sent.
 #[utoipa::path(
     get, path = "/queues/{queue}/messages/{msg_id}/result", tag = "Messages", params(QueueParam, MessageParam, Wait),
     responses(
@@ -62,6 +64,7 @@ pub(super) async fn get_result(
     let Wait { wait_seconds } = query(&uri, |_| true)?;
     let mut found = None;
     if let Some(slot) = api.long_polls.reserve(wait_seconds, stop)? {
+        access_to(&target, msg_id).await?;
         let remaining = slot.deadline.saturating_duration_since(Instant::now());
         found = slot.stop.run_until_cancelled(target.queue.wait_for_result(msg_id, remaining)).await;
         target.reauthorize(&api).await?;
@@ -70,8 +73,10 @@ pub(super) async fn get_result(
         Some(found) => found?,
         None => target.queue.results(&[msg_id]).await?.pop().ok_or_else(Problem::internal)?,
     };
+    // This check comes last, because another sender can replace the payload until the message starts.
+    let access = access_to(&target, msg_id).await?;
     let ids = [msg_id];
-    let reveal = target.access.reveal(target.name(), &ids);
+    let reveal = access.reveal(target.name(), &ids);
     Ok(Json(JobResult {
         msg_id,
         state: found.state.as_str(),
@@ -79,4 +84,13 @@ pub(super) async fn get_result(
         error: reveal.text(Field::Error, found.error),
         ended_at: found.ended_at,
     }))
+}
+
+/// Requires the scope `read`, or that the caller has sent the message.
+async fn access_to(target: &Target, msg_id: i64) -> Result<Access, Problem> {
+    if target.access.has(Scope::Read) {
+        return Ok(target.access.clone());
+    }
+    let is_sender = target.queue.is_sender(msg_id, target.access.name()).await?;
+    Ok(target.access.for_result(is_sender)?)
 }

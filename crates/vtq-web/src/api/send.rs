@@ -124,6 +124,7 @@ impl Submission {
         if options.batch_id.is_some() || messages.iter().any(NewMessage::names_batch) {
             target.access.require_for_batch_members()?;
         }
+        let needs_sender = options.needs_sender();
         let options = options.convert()?;
         let convert = |(index, message): (usize, NewMessage)| {
             message.convert().map_err(|problem| if is_bulk { problem.at(index) } else { problem })
@@ -132,6 +133,9 @@ impl Submission {
             messages.into_iter().enumerate().map(convert).collect::<Result<_, _>>()?;
         let reports = match (idempotency, messages.as_slice()) {
             (Some(idempotency), _) => idempotency.send(target, &messages, &options).await,
+            (None, _) if needs_sender => {
+                target.queue.send_as(&messages, &options, target.access.name()).await.map_err(Into::into)
+            }
             (None, [only]) if !is_bulk => {
                 target.queue.send_report(only, &options).await.map(|report| vec![report]).map_err(Into::into)
             }

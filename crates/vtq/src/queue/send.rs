@@ -8,6 +8,7 @@ mod once;
 mod options;
 mod outgoing;
 pub(crate) mod publish;
+mod sender;
 pub(crate) mod spread;
 
 use tokio_postgres::Row;

@@ -38,6 +38,7 @@ SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._hand_in(NULL::text, NULL::integer, NULL::interval, NULL::jsonb);
 SELECT * FROM vtq._has_other_kind(NULL::text, NULL::text, NULL::integer);
 SELECT * FROM vtq._is_reader_connected(NULL::text, NULL::bigint);
+SELECT * FROM vtq._is_sender(NULL::text, NULL::bigint, NULL::text);
 SELECT * FROM vtq._keep_index_partial(NULL::text);
 SELECT * FROM vtq._kind_totals();
 SELECT * FROM vtq._last_suspension(NULL::text, NULL::bigint);
@@ -110,8 +111,9 @@ SELECT msg_id, unique_key, group_key, exclusive_key, headers, message FROM vtq._
 SELECT name, queue FROM vtq._foreign_schedules(NULL::jsonb);
 SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token(NULL::bytea);
 SELECT open_worker_ct, opened_at, last_error FROM vtq._open_breaker(NULL::text);
-SELECT outcome, found_id FROM vtq._signal_within(NULL::text[], NULL::text, NULL::bigint, NULL::text, NULL::text, NULL::jsonb);
+SELECT outcome, found_id FROM vtq._signal_within(NULL::text[], NULL::text, NULL::bigint, NULL::text, NULL::text, NULL::jsonb, NULL::text);
 SELECT overdue_ct, after_ready_at FROM vtq._overdue_v2(NULL::text, NULL::interval, NULL::integer, NULL::text[], NULL::boolean);
+SELECT place, msg_id, outcome FROM vtq._enqueue_as(NULL::jsonb, NULL::jsonb, NULL::text);
 SELECT place, msg_id, outcome FROM vtq._enqueue_idempotently(NULL::jsonb, NULL::jsonb, NULL::text, NULL::text, NULL::text, NULL::text);
 SELECT place, msg_id, outcome FROM vtq._enqueue_once(NULL::jsonb, NULL::jsonb, NULL::text);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::text, NULL::jsonb, NULL::integer);

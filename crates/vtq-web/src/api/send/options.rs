@@ -108,6 +108,11 @@ enum OnDeadline {
 }
 
 impl SendOptions {
+    /// Returns whether the send can affect which token may read a result.
+    pub(super) fn needs_sender(&self) -> bool {
+        self.keep_result_seconds.is_some() || matches!(self.on_conflict, Some(OnConflict::Replace))
+    }
+
     pub(super) fn convert(&self) -> Result<vtq::SendOptions, Problem> {
         use vtq::SendOptions as To;
         let timeout = optional_seconds("timeout_seconds", self.timeout_seconds)?;
