@@ -12,7 +12,7 @@ pub(crate) enum ArchiveCommand {
 
 /// Erase completed messages with their results, attempts and steps.
 ///
-/// This cannot be undone. The filters are those of `vtq messages`, and select only done and superseded messages. The command works
+/// This cannot be undone. The command takes the filters of `vtq messages`, but selects only done and superseded messages. It works
 /// in transactions of 1000 messages. If it is interrupted, run it again to continue. Exits with 1 if nothing matches.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

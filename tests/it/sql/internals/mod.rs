@@ -4,6 +4,8 @@
 #[cfg(feature = "all-tests")]
 mod ack;
 #[cfg(feature = "all-tests")]
+mod archive_purge;
+#[cfg(feature = "all-tests")]
 mod audit;
 #[cfg(feature = "all-tests")]
 mod batches;

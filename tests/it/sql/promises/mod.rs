@@ -4,8 +4,6 @@
 mod admin;
 mod aging;
 #[cfg(feature = "all-tests")]
-mod archive_purge;
-#[cfg(feature = "all-tests")]
 mod auto_ddl;
 #[cfg(feature = "all-tests")]
 mod backlog;
