@@ -12,11 +12,11 @@ const COMMON: [&str; 11] =
 
 /// The other commands, by topic. A test checks that no command is missing.
 const OTHERS: [(&str, &[&str]); 5] = [
-    ("Inspect", &["search", "status", "explain", "attempts", "keys", "lint", "backoff", "health", "bench"]),
+    ("Inspect", &["search", "status", "explain", "attempts", "keys", "lint", "backoff", "health"]),
     ("Manage", &["pause", "resume", "retry", "cancel", "move", "resend", "reschedule", "undo", "batch"]),
-    ("Administer", &["schedule", "topic", "grant", "revoke", "import", "maintain", "archive", "shards"]),
+    ("Administer", &["schedule", "topic", "grant", "revoke", "maintain", "archive", "shards", "bench"]),
     ("Script", &["read", "peek", "ack", "fail", "extend", "defer", "release", "result", "signal"]),
-    ("Integrate", &["token", "audit", "mcp", "completions"]),
+    ("Integrate", &["token", "audit", "import", "mcp", "completions"]),
 ];
 
 const FOOTER: &str = "\
