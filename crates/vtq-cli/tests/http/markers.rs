@@ -44,8 +44,18 @@ const CALLERS: [(&[Scope], Option<&str>); 9] = [
 ];
 
 /// The columns of a queue's tables that have a type for text, but no text of the application.
-const PUBLIC_COLUMNS: [&str; 9] =
-    ["error_class", "error_code", "outcome", "policy", "role", "unique_until", "verb", "worker", "queue"];
+const PUBLIC_COLUMNS: [&str; 10] = [
+    "error_class",
+    "error_code",
+    "outcome",
+    "policy",
+    "role",
+    "unique_kind",
+    "unique_until",
+    "verb",
+    "worker",
+    "queue",
+];
 
 /// Returns the requests for a route that needs more than its path. A body follows the path after a space.
 /// Dead letter 1 cannot be retried, and the error for that quotes its key.
