@@ -1,11 +1,11 @@
 -- Granting and checking privileges.
 
 -- vtq.grant: grants a role the minimum privileges on a queue for one purpose.
---   queue    queue name
+--   queue    queue name, or a pattern in which each * stands for any characters. It also covers later queues
 --   role     name of a role that exists
 --   purpose  send · send_unique: also with a unique_key, a group_key or an exclusive_key · work: read messages, record
 --            outcomes, maintain the queue and run its schedules · fire: only send scheduled messages · plan: add and
---            remove schedules and subscriptions, for all queues · operate: send, pause, cancel, redrive, purge · read: inspect ·
+--            remove the queue's schedules and subscriptions · operate: send, pause, cancel, redrive, purge · read: inspect ·
 --            batch: create batches, and send and count their members and follow-ups in this queue ·
 --            serve: verify tokens, compare idempotent requests, and write and search the audit log, for all queues ·
 --            signal: send signals to the queue's messages
@@ -17,20 +17,125 @@ RETURNS SETOF text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
+DECLARE
+    statements text[];
+    queues text[];
 BEGIN
-    RETURN QUERY SELECT g FROM vtq._grant(ARRAY[queue], role, purpose, dry_run) AS g;
+    IF strpos(queue, '*') > 0 THEN
+        statements := ARRAY(SELECT vtq._grant_patterns(ARRAY[queue], role, purpose, dry_run));
+    END IF;
+    -- This comes second, so that it includes a queue whose creation the pattern has waited for.
+    queues := vtq._matching_queues(ARRAY[queue]);
+    IF queues <> '{}' AND (queue = '*' AND purpose = 'plan') IS NOT TRUE THEN
+        statements := statements || ARRAY(SELECT vtq._grant(queues, role, purpose, dry_run));
+    END IF;
+    -- A dry run repeats the statements that all queues share.
+    RETURN QUERY SELECT s.sql FROM unnest(statements) WITH ORDINALITY AS s (sql, place) GROUP BY s.sql ORDER BY min(s.place);
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.grant(text, text, text, boolean)
-    IS 'Grants a role the privileges on a queue for one purpose: `send`, `send-unique`, `work`, `fire`, `plan`, `operate`, `read`, `batch`, `serve` or `signal`. Returns the GRANT statements that were missing.';
+    IS 'Grants a role the privileges on a queue, or on all present and future queues that match a pattern, for one purpose: `send`, `send-unique`, `work`, `fire`, `plan`, `operate`, `read`, `batch`, `serve` or `signal`. Returns the statements that were missing.';
 
 -- vtq._grant: vtq.grant for several queues.
---   queues   names of queues; the purposes plan and serve need none
+--   queues   names of queues. The purpose serve needs none, and plan covers all queues if there is none
 --   role, purpose, dry_run, returns, raises   as in vtq.grant
+CREATE OR REPLACE FUNCTION vtq._grant(queues text[], role text, purpose text, dry_run boolean)
+RETURNS SETOF text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    PERFORM vtq._select_queues(queues);
+    purpose := vtq._check_purpose(purpose);
+    PERFORM vtq._check_grantee(role);
+    IF cardinality(queues) = 0 AND purpose IN ('plan', 'serve') THEN
+        RETURN QUERY SELECT g FROM vtq._grant_privileges('{_nobody}', role, purpose, dry_run) AS g;
+    ELSIF purpose <> 'plan' THEN
+        RETURN QUERY SELECT g FROM vtq._grant_privileges(queues, role, purpose, dry_run) AS g;
+    ELSE
+        RETURN QUERY SELECT g FROM vtq._grant_privileges('{_nobody}', role, 'plan_queue', dry_run) AS g;
+        IF NOT has_table_privilege(role, 'vtq._schedule', 'INSERT') THEN
+            PERFORM vtq._lock_schema() WHERE NOT dry_run;
+            RETURN QUERY SELECT g FROM vtq._store_grants(role, purpose, queues, NULL, dry_run) AS g;
+        END IF;
+    END IF;
+END;
+$$;
+
+-- vtq._grant_patterns: grants a purpose on the later queues that match these patterns. The caller grants it on the existing ones.
+--   role, purpose, dry_run, returns, raises   as in vtq.grant
+--   writes   vtq._role_grant
+CREATE OR REPLACE FUNCTION vtq._grant_patterns(patterns text[], role text, purpose text, dry_run boolean)
+RETURNS SETOF text
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    patterns := vtq._queue_patterns(patterns);
+    purpose := vtq._check_purpose(purpose);
+    PERFORM vtq._check_grantee(role);
+    IF purpose = 'serve' OR purpose = 'plan' AND '*' = ANY (patterns) THEN
+        RETURN QUERY SELECT g FROM vtq._grant('{}', role, purpose, dry_run) AS g;
+        RETURN;
+    END IF;
+    IF NOT dry_run THEN
+        PERFORM vtq._lock_schema();
+        -- vtq.create_queue shares this lock. A new queue either gets this grant, or is visible to the caller.
+        PERFORM pg_advisory_xact_lock(hashtextextended('vtq.defaults', 0));
+    END IF;
+    RETURN QUERY
+    SELECT g FROM vtq._grant_privileges('{_nobody}', role, CASE purpose WHEN 'plan' THEN 'plan_queue' ELSE purpose END, dry_run) AS g;
+    RETURN QUERY SELECT g FROM vtq._store_grants(role, purpose, patterns, NULL, dry_run) AS g;
+END;
+$$;
+
+-- vtq._check_purpose: rejects an unknown purpose of vtq.grant.
+--   returns  its name with an underscore. The command line spells it with a hyphen
+--   raises   22023
+CREATE OR REPLACE FUNCTION vtq._check_purpose(purpose text)
+RETURNS text
+LANGUAGE plpgsql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    purposes CONSTANT text[] := '{send,send_unique,work,fire,plan,operate,read,batch,serve,signal}';
+BEGIN
+    purpose := CASE purpose WHEN 'send-unique' THEN 'send_unique' ELSE purpose END;
+    IF purpose = 'publish' THEN
+        RAISE EXCEPTION 'purpose publish applies to topics, and not to queues: call vtq.grant_topic' USING ERRCODE = '22023';
+    ELSIF purpose IS NULL OR purpose <> ALL (purposes) THEN
+        RAISE EXCEPTION 'purpose % is not known: it must be one of %', coalesce(quote_ident(purpose), 'null'),
+            array_to_string(purposes, ', ') USING ERRCODE = '22023';
+    END IF;
+    RETURN purpose;
+END;
+$$;
+
+-- vtq._check_grantee: rejects a role that does not exist.
+--   raises   22023
+CREATE OR REPLACE FUNCTION vtq._check_grantee(role text)
+RETURNS void
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles AS r WHERE r.rolname = role) THEN
+        RAISE EXCEPTION 'role "%" does not exist: create it with CREATE ROLE % LOGIN', role, quote_ident(role)
+            USING ERRCODE = '22023';
+    END IF;
+END;
+$$;
+
+-- vtq._grant_privileges: runs the statements of vtq._grants that a role lacks.
+--   queues   names of queues, checked. The name _nobody has no tables, and selects only the shared ones
+--   role, purpose   as in vtq._grants
+--   dry_run, returns, raises   as in vtq.grant
 -- The privileges that all queues share are checked only once, under the name null. That check reads the privileges on
 -- every function, including all per-queue functions.
-CREATE OR REPLACE FUNCTION vtq._grant(queues text[], role text, purpose text, dry_run boolean)
+CREATE OR REPLACE FUNCTION vtq._grant_privileges(queues text[], role text, purpose text, dry_run boolean)
 RETURNS SETOF text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -42,23 +147,7 @@ DECLARE
     name text;
     missing text;
     is_changed boolean;
-    purposes CONSTANT text[] := '{send,send_unique,work,fire,plan,operate,read,batch,serve,signal}';
 BEGIN
-    PERFORM vtq._select_queues(queues);
-    -- The command line spells it with a hyphen.
-    purpose := CASE purpose WHEN 'send-unique' THEN 'send_unique' ELSE purpose END;
-    IF purpose IS NULL OR purpose <> ALL (purposes) THEN
-        RAISE EXCEPTION 'purpose % is not known: it must be one of %', coalesce(quote_ident(purpose), 'null'),
-            array_to_string(purposes, ', ') USING ERRCODE = '22023';
-    END IF;
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles AS r WHERE r.rolname = role) THEN
-        RAISE EXCEPTION 'role "%" does not exist: create it with CREATE ROLE % LOGIN', role, quote_ident(role)
-            USING ERRCODE = '22023';
-    END IF;
-    IF cardinality(queues) = 0 AND purpose IN ('plan', 'serve') THEN
-        -- No table has this name, so only the privileges on the catalog are granted.
-        queues := '{_nobody}';
-    END IF;
     FOREACH name IN ARRAY NULL::text || queues LOOP
         is_changed := false;
         CONTINUE WHEN vtq._missing_grants(name, role, purpose) IS NULL;
@@ -112,7 +201,7 @@ $$;
 -- vtq._grants: the privileges that a role needs on a queue for one purpose. vtq.grant and vtq.doctor share this list.
 --   queue    queue name, checked; null for the privileges that all queues share
 --   role     name of a role that exists
---   purpose  as in vtq.grant
+--   purpose  as in vtq._shared_tables
 --   returns  a GRANT for each object, broadest first · is_there: whether the role already has the privilege, from any
 --            source · is_for_later: it only affects functions of later versions
 -- Missing objects are skipped.
@@ -230,7 +319,7 @@ $$;
 -- vtq._check_inspector: raises an error unless the owner may read shared tables on behalf of a role.
 --   role     vtq._caller()
 --   raises   42501 if the role has neither the grant `read` nor `operate`, or a table has row-level security or another owner
--- vtq.grant stores no purposes. Both of these include the names of the schedules, as do `plan` and `fire`.
+-- Both of these grants include the names of the schedules, as do `plan` and `fire`.
 CREATE OR REPLACE FUNCTION vtq._check_inspector(role name, tables regclass[])
 RETURNS void
 LANGUAGE plpgsql

@@ -162,7 +162,7 @@ SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT EXISTS (
         SELECT FROM unnest(jobs) AS job, split_part(job, '/', 1) AS pattern
-        WHERE (kind IS NULL OR job = pattern || '/' || kind) AND queue LIKE replace(replace(pattern, '_', '!_'), '*', '%') ESCAPE '!'
+        WHERE (kind IS NULL OR job = pattern || '/' || kind) AND vtq._matches_queue(pattern, queue)
     )
 $$;
 

@@ -32,6 +32,7 @@ BEGIN
         END IF;
         PERFORM vtq._create_missing(queue);
         IF is_new THEN
+            PERFORM vtq._apply_patterns(queue);
             -- Workers may still be sleeping on a dropped queue of this name. Their announcements were dropped with it,
             -- so no send would notify them.
             PERFORM pg_notify('vtq_' || queue, '');

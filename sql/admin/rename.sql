@@ -62,6 +62,7 @@ BEGIN
     PERFORM vtq._rename_forwarding(queue, new_name);
     -- The per-queue functions contain the names of the tables, so they are rebuilt.
     PERFORM vtq._create_functions(new_name);
+    PERFORM vtq._apply_patterns(new_name);
     -- Wakes the workers that sleep on either name, so that they notice the change.
     PERFORM pg_notify('vtq_' || n.name, '') FROM unnest(ARRAY[queue, new_name]) AS n (name);
     PERFORM pg_notify('vtq__schedule', '');

@@ -1,12 +1,13 @@
 -- Revoking privileges.
 
 -- vtq.revoke: revokes a role's privileges on a queue, for all purposes.
---   queue    queue name
+--   queue    queue name, or a pattern as in vtq.grant. A pattern also ends the grants for itself and for narrower patterns,
+--            and * ends those for topics too
 --   role     name of a role that exists
 --   dry_run  only return the statements
 --   returns  the statements, in execution order; none if the role has no grants on the queue
 --   raises   VT001, 22023; 42501 when the caller may not revoke it
--- When a role loses its last queue, its privileges on the schema, the functions and the catalogue are revoked too, so that
+-- When a role loses its last queue, pattern and topic, its privileges on the schema, the functions and the catalogue are revoked too, so that
 -- it can be dropped.
 CREATE OR REPLACE FUNCTION vtq.revoke(queue text, role text, dry_run boolean DEFAULT false)
 RETURNS SETOF text
@@ -19,12 +20,13 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.revoke(text, text, boolean)
-    IS 'Revokes a role''s privileges on a queue, and returns the REVOKE statements. Revoking its last queue also revokes all its privileges in schema vtq.';
+    IS 'Revokes a role''s privileges on a queue or a queue pattern, and returns the statements. Revoking its last grant also revokes all its privileges in schema vtq.';
 
 -- vtq._revoke: vtq.revoke for several queues.
---   queues   names of queues
+--   queues   names and patterns of queues
+--   topics   as in vtq.revoke_topic
 --   role, dry_run, returns, raises   as in vtq.revoke
-CREATE OR REPLACE FUNCTION vtq._revoke(queues text[], role text, dry_run boolean)
+CREATE OR REPLACE FUNCTION vtq._revoke(queues text[], role text, dry_run boolean, topics text[] DEFAULT '{}')
 RETURNS SETOF text
 LANGUAGE plpgsql
 SET search_path = pg_catalog
@@ -32,9 +34,13 @@ SET search_path = pg_catalog
 SET client_min_messages = error
 AS $$
 DECLARE
+    patterns CONSTANT text[] := vtq._queue_patterns(queues);
     granted text;
+    deletions text[] := '{}';
+    keeps_rows boolean := false;
+    stored record;
 BEGIN
-    PERFORM vtq._select_queues(queues);
+    PERFORM vtq._check_topic('pattern', t.pattern) FROM unnest(topics) AS t (pattern);
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles AS r WHERE r.rolname = role) THEN
         RAISE EXCEPTION 'role "%" does not exist', role USING ERRCODE = '22023';
     END IF;
@@ -43,14 +49,32 @@ BEGIN
         -- vtq.create_queue shares this lock. The functions of a new queue would get the role's default privileges.
         PERFORM pg_advisory_xact_lock(hashtextextended('vtq.defaults', 0));
     END IF;
-    FOR granted IN SELECT r FROM vtq._revokes(queues, role) AS r LOOP
+    queues := vtq._matching_queues(queues);
+    FOR stored IN SELECT g.* FROM vtq._stored_grants(NULL) AS g WHERE g.role = _revoke.role ORDER BY g.purpose, g.queue, g.topic LOOP
+        IF vtq._is_revoked(stored.queue, stored.topic, queues, patterns, topics) THEN
+            deletions := deletions || format(
+                'DELETE FROM vtq._role_grant WHERE (role, purpose, queue, topic) = (%L, %L, %L, %L);',
+                role, stored.purpose, stored.queue, stored.topic
+            );
+        ELSE
+            keeps_rows := true;
+        END IF;
+    END LOOP;
+    IF '#' = ANY (topics) THEN
+        deletions := deletions || ARRAY(SELECT vtq._old_publisher_revokes(role));
+    END IF;
+    -- A role with only the grants plan or serve must not lose them by a call that names none of its grants.
+    IF queues = '{}' AND deletions = '{}' AND '*' <> ALL (patterns) AND cardinality(patterns || topics) > 0 THEN
+        RETURN;
+    END IF;
+    FOREACH granted IN ARRAY deletions || ARRAY(SELECT vtq._revokes(queues, role, keeps_rows)) LOOP
         IF NOT dry_run THEN
             EXECUTE granted;
         END IF;
         RETURN NEXT granted;
     END LOOP;
     IF NOT dry_run THEN
-        SELECT r INTO granted FROM vtq._revokes(queues, role) AS r LIMIT 1;
+        SELECT r INTO granted FROM vtq._revokes(queues, role, keeps_rows) AS r LIMIT 1;
         IF FOUND THEN
             RAISE EXCEPTION 'role "%" is not permitted to run: %', current_user, granted
                 USING ERRCODE = '42501', HINT = 'Run it as the owner of the queue and of schema vtq, or as the role that granted it.';
@@ -59,11 +83,39 @@ BEGIN
 END;
 $$;
 
+-- vtq._is_revoked: whether a call of vtq._revoke ends a row of vtq._role_grant.
+--   queue, topic   of the row
+--   queues   the names of the call's queues, including those that its patterns match
+--   raises   22023 if the row is wider than one of the patterns, because it would keep granting what was revoked
+CREATE OR REPLACE FUNCTION vtq._is_revoked(queue text, topic text, queues text[], patterns text[], topics text[])
+RETURNS boolean
+LANGUAGE plpgsql
+IMMUTABLE
+SET search_path = pg_catalog
+AS $$
+DECLARE
+    narrower text;
+BEGIN
+    IF topic <> '' THEN
+        RETURN '*' = ANY (patterns) OR topics && ARRAY[topic, '#'];
+    ELSIF queue = ANY (queues) OR EXISTS (SELECT FROM unnest(patterns) AS p (pattern) WHERE vtq._matches_queue(p.pattern, queue)) THEN
+        RETURN true;
+    END IF;
+    SELECT p.pattern INTO narrower FROM unnest(patterns) AS p (pattern) WHERE vtq._matches_queue(queue, p.pattern) LIMIT 1;
+    IF FOUND THEN
+        RAISE EXCEPTION 'queue pattern "%" cannot be revoked, because the role has a grant for "%": revoke that one', narrower, queue
+            USING ERRCODE = '22023';
+    END IF;
+    RETURN false;
+END;
+$$;
+
 -- vtq._revokes: the statements that revoke a role's privileges on queues.
 --   queues   names of queues
 --   role     name of a role that exists
+--   has_others   whether the role keeps a grant that is not a privilege on a queue
 --   returns  one statement per object, starting with the queues' objects
-CREATE OR REPLACE FUNCTION vtq._revokes(queues text[], role text)
+CREATE OR REPLACE FUNCTION vtq._revokes(queues text[], role text, has_others boolean DEFAULT false)
 RETURNS SETOF text
 LANGUAGE plpgsql
 STABLE
@@ -76,7 +128,6 @@ DECLARE
     holder oid := (SELECT r.oid FROM pg_catalog.pg_roles AS r WHERE r.rolname = role);
     owner_name name := (SELECT pg_get_userbyid(s.nspowner) FROM pg_catalog.pg_namespace AS s WHERE s.nspname = 'vtq');
     granted record;
-    has_others boolean := false;
 BEGIN
     FOR granted IN
         SELECT format('REVOKE ALL ON %s%s FROM %I;', CASE c.relkind WHEN 'S' THEN 'SEQUENCE ' ELSE '' END, c.oid::regclass, role) AS statement,

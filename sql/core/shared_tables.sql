@@ -15,7 +15,7 @@
 --            view: the view through which roles reach the rows of their queues; null if they use the table
 --            owner_writes: when SECURITY DEFINER functions write it: always · maintenance · null for never
 --            grants: the privileges of each purpose of vtq.grant. "to" is missing for all purposes, and "on" names
---            a view or a sequence of the table
+--            a view or a sequence of the table. plan_queue is the purpose plan for only some queues
 --            ids: the columns with values of a sequence, which is the queue's unless "sequence" names another. In
 --            "rows", %s is the table and %L the queue. Rows that outlast a dropped queue have "issued_at", because
 --            the next queue of its name starts again at 1
@@ -282,7 +282,7 @@ BEGIN
                 {"to": ["fire"], "privileges": ["SELECT", "UPDATE"]},
                 {"to": ["plan"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
                 {
-                    "to": ["operate", "read"], "privileges": ["SELECT"],
+                    "to": ["operate", "read", "plan_queue"], "privileges": ["SELECT"],
                     "columns": ["name", "queue", "next_at", "due_at", "paused_until", "error", "error_at", "added_at"]
                 }
             ],
@@ -304,7 +304,7 @@ BEGIN
             "subscriber": "read", "subject": "subscriptions", "owner_writes": "maintenance",
             "grants": [
                 {"to": ["plan"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
-                {"to": ["send", "send_unique", "operate", "read"], "privileges": ["SELECT"]}
+                {"to": ["send", "send_unique", "operate", "read", "publish", "plan_queue"], "privileges": ["SELECT"]}
             ],
             "lifetime": "One row per subscription, including those that are held."
         },
@@ -313,9 +313,15 @@ BEGIN
             "subscriber": "read",
             "grants": [
                 {"to": ["plan", "operate"], "privileges": ["SELECT", "INSERT", "UPDATE", "DELETE"]},
-                {"to": ["read"], "privileges": ["SELECT"]}
+                {"to": ["read", "plan_queue"], "privileges": ["SELECT"]}
             ],
             "lifetime": "A later declaration deletes the row of a schedule or a subscription that was removed."
+        },
+        {
+            "name": "_role_grant", "queue_column": "queue", "rename": "follow", "drop": "delete", "flush": "keep",
+            "subscriber": "read", "subject": "grants", "search": "vtq._role_grant WHERE role > ''",
+            "grants": [{"privileges": ["SELECT"]}],
+            "lifetime": "One row per pattern or planned queue of a role, until it is revoked."
         },
         {
             "name": "_token", "flush": "keep", "subscriber": "read",

@@ -24,7 +24,7 @@ CREATE OR REPLACE FUNCTION vtq._check_range(name text, value bigint, lowest bigi
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF value IS NULL OR value NOT BETWEEN lowest AND highest THEN

@@ -10,7 +10,7 @@ CREATE OR REPLACE FUNCTION vtq._check_interval(cron text, timezone text)
 RETURNS text
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     given CONSTANT text := (regexp_match(cron, '^[[:space:]]*@every(.*)$', 'i'))[1];

@@ -42,7 +42,7 @@ CREATE OR REPLACE FUNCTION vtq.schedule_add_v2(
 )
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -91,6 +91,11 @@ BEGIN
         'missed_cap', missed_cap, 'grace', grace, 'unique_key', unique_key, 'group_key', group_key, 'exclusive_key', exclusive_key
     )) THEN
         RETURN false;
+    ELSIF vtq._plans_as_owner('vtq._schedule', 'INSERT') THEN
+        RETURN vtq._schedule_add_as_owner(
+            name, cron, queue, message, timezone, missed, missed_cap, grace, headers, delay, priority, max_attempts, policy,
+            expires_in, unique_key, group_key, exclusive_key
+        );
     END IF;
 
     -- If another session is adding a schedule of the same name, the insert waits for its transaction.
@@ -175,12 +180,15 @@ COMMENT ON FUNCTION vtq.schedule_add(
 CREATE OR REPLACE FUNCTION vtq.schedule_remove(name text)
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     target text;
 BEGIN
     PERFORM vtq._check_schedule(name);
+    IF vtq._plans_as_owner('vtq._schedule', 'DELETE') THEN
+        RETURN (vtq._schedule_change_as_owner('remove', name)).is_changed;
+    END IF;
     DELETE FROM vtq._schedule AS s WHERE s.name = schedule_remove.name RETURNING s.queue INTO target;
     IF NOT FOUND THEN
         RETURN false;
@@ -210,7 +218,7 @@ CREATE OR REPLACE FUNCTION vtq.schedule_pause(
 )
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     started timestamptz := clock_timestamp();
@@ -219,6 +227,9 @@ BEGIN
     IF until IS NULL OR until <= started THEN
         RAISE EXCEPTION 'until % is not allowed: it must be in the future', coalesce(until::text, 'null')
             USING ERRCODE = '22023';
+    END IF;
+    IF vtq._plans_as_owner('vtq._schedule', 'UPDATE') THEN
+        RETURN (vtq._schedule_change_as_owner('pause', name, reason, until)).is_changed;
     END IF;
     SELECT s.paused_until IS NULL OR s.paused_until <= started INTO was_running
     FROM vtq._schedule AS s WHERE s.name = schedule_pause.name FOR UPDATE;
@@ -244,11 +255,14 @@ COMMENT ON FUNCTION vtq.schedule_pause(text, text, timestamptz)
 CREATE OR REPLACE FUNCTION vtq.schedule_resume(name text)
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     was_paused boolean;
 BEGIN
+    IF vtq._plans_as_owner('vtq._schedule', 'UPDATE') THEN
+        RETURN (vtq._schedule_change_as_owner('resume', name)).is_changed;
+    END IF;
     SELECT coalesce(s.paused_until > clock_timestamp(), false) INTO was_paused
     FROM vtq._schedule AS s WHERE s.name = schedule_resume.name FOR UPDATE;
     IF NOT FOUND THEN
@@ -275,12 +289,15 @@ COMMENT ON FUNCTION vtq.schedule_resume(text) IS 'Resumes a paused schedule. The
 CREATE OR REPLACE FUNCTION vtq.schedule_run(name text)
 RETURNS bigint
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     schedule vtq._schedule;
     sent record;
 BEGIN
+    IF vtq._plans_as_owner('vtq._schedule', 'UPDATE') THEN
+        RETURN (vtq._schedule_change_as_owner('run', name)).msg_id;
+    END IF;
     SELECT s.* INTO schedule FROM vtq._schedule AS s WHERE s.name = schedule_run.name FOR UPDATE;
     IF NOT FOUND THEN
         PERFORM vtq._no_schedule(name);
@@ -306,7 +323,7 @@ CREATE OR REPLACE FUNCTION vtq._default_missed()
 RETURNS text
 LANGUAGE sql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT text 'once'
 $$;
@@ -318,7 +335,7 @@ CREATE OR REPLACE FUNCTION vtq._check_schedule(name text)
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF name IS NULL
@@ -343,7 +360,7 @@ CREATE OR REPLACE FUNCTION vtq._check_cron(cron text, timezone text)
 RETURNS void
 LANGUAGE plpgsql
 STABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     -- "5, 10" is one field.
@@ -380,7 +397,7 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._no_schedule(name text)
 RETURNS void
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM vtq._check_schedule(name);

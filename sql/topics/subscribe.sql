@@ -18,7 +18,7 @@ CREATE OR REPLACE FUNCTION vtq.subscribe(
 )
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 #variable_conflict use_variable
 DECLARE
@@ -38,6 +38,8 @@ BEGIN
         'pgmq_name', NULL
     )) THEN
         RETURN false;
+    ELSIF vtq._plans_as_owner('vtq._subscription', 'INSERT') THEN
+        RETURN vtq._subscribe_as_owner(true, queue, pattern, kind, priority, max_attempts, policy);
     END IF;
     -- The loop repeats if another session removes the subscription between the two statements.
     LOOP
@@ -71,13 +73,16 @@ COMMENT ON FUNCTION vtq.subscribe(text, text, text, integer, integer, jsonb)
 CREATE OR REPLACE FUNCTION vtq.unsubscribe(queue text, pattern text, kind text DEFAULT NULL)
 RETURNS boolean
 LANGUAGE plpgsql
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     was_in_effect boolean;
 BEGIN
     PERFORM vtq._setting(queue);
     PERFORM vtq._check_topic('pattern', pattern);
+    IF vtq._plans_as_owner('vtq._subscription', 'DELETE') THEN
+        RETURN vtq._subscribe_as_owner(false, queue, pattern, kind);
+    END IF;
     DELETE FROM vtq._subscription AS s
     WHERE s.queue = unsubscribe.queue AND s.pattern = unsubscribe.pattern AND s.kind = coalesce(unsubscribe.kind, '')
     RETURNING s.held_since IS NULL INTO was_in_effect;
@@ -139,7 +144,7 @@ CREATE OR REPLACE FUNCTION vtq._check_topic(argument text, value text)
 RETURNS void
 LANGUAGE plpgsql
 IMMUTABLE
-SET search_path = pg_catalog
+SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     rule text := CASE

@@ -39,6 +39,15 @@ def test_each_subscriber_receives_a_copy(app, db):
     assert sorted(received) == [("audit", "order.paid", order), ("receipt", "order.paid", order.total, 7, 1)]
 
 
+def test_a_publish_with_a_unique_key_can_be_repeated(app, db):
+    app.job(subscribe="#")(lambda: None)
+    app.migrate()
+
+    for _ in range(2):
+        assert vtq.publish(db, "order.paid", {}, unique_key="paid/7", unique_for=3600) == [("default", 1)]
+        testing.drain(app)
+
+
 def test_a_publish_rolls_back_with_its_transaction(app, db):
     job = app.job(subscribe="#")(lambda: None)
     app.migrate()

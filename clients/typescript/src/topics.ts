@@ -6,8 +6,12 @@ import { stringify } from './json.js';
 import { checkOptions, type SendOptions, toSql } from './options.js';
 
 /** These options apply to every copy. */
-export interface PublishOptions extends Pick<SendOptions, 'headers' | 'delay' | 'visibleAt' | 'expiresAt'> {
+export interface PublishOptions extends Pick<
+  SendOptions,
+  'headers' | 'delay' | 'visibleAt' | 'expiresAt' | 'uniqueFor'
+> {
   groupKey?: string;
+  uniqueKey?: string;
 }
 
 /** One subscriber's copy of a published message. */
@@ -16,12 +20,14 @@ export interface Published {
   msgId: string;
 }
 
-const OPTIONS = ['headers', 'delay', 'visibleAt', 'expiresAt', 'groupKey'];
+const OPTIONS = ['headers', 'delay', 'visibleAt', 'expiresAt', 'groupKey', 'uniqueKey', 'uniqueFor'];
 
 const PUBLISH = `SELECT p.queue, p.msg_id::text AS id
-FROM jsonb_to_record($1::text::jsonb) AS o (topic text, delay float8, visible_at timestamptz, expires_at timestamptz, group_key text),
+FROM jsonb_to_record($1::text::jsonb) AS o (topic text, delay float8, visible_at timestamptz, expires_at timestamptz, group_key text,
+  unique_key text, unique_for float8),
 vtq.publish(o.topic, $2::text::jsonb, $3::text::jsonb, delay => o.delay * interval '1 second', visible_at => o.visible_at,
-  expires_at => o.expires_at, group_key => o.group_key) AS p
+  expires_at => o.expires_at, group_key => o.group_key, unique_key => o.unique_key,
+  unique_for => o.unique_for * interval '1 second') AS p
 ORDER BY p.queue, p.msg_id`;
 
 /** Enqueues one copy for each subscriber, in the transaction of `connection`. There may be no subscriber. */
@@ -33,7 +39,8 @@ export async function publish(
 ): Promise<Published[]> {
   executorOf(connection);
   const { headers, ...rest } = checkOptions('publish', options, OPTIONS);
-  for (const [name, value] of Object.entries<unknown>({ topic, groupKey: rest.groupKey ?? '' })) {
+  const texts = { topic, groupKey: rest.groupKey ?? '', uniqueKey: rest.uniqueKey ?? '' };
+  for (const [name, value] of Object.entries<unknown>(texts)) {
     if (typeof value !== 'string') throw new TypeError(`${name} is ${inspect(value)}: it must be a string`);
   }
   const rows = await query<{ queue: string; id: string }>(connection, PUBLISH, [

@@ -33,6 +33,18 @@ test('each subscriber receives a copy', async () => {
   ]);
 });
 
+test('a publish with a unique key can be repeated', async () => {
+  const app = new App({ databaseUrl });
+  app.job('invoice', { queue: 'invoices', subscribe: 'invoice.*' }, nothing);
+  await app.migrate();
+  const once = () => publish(pool, 'invoice.paid', {}, { uniqueKey: 'paid/7', uniqueFor: '1h' });
+
+  await once();
+  await drain(app);
+
+  assert.deepEqual(await once(), [{ queue: 'invoices', msgId: '1' }]);
+});
+
 test('invalid topics and subscriptions are rejected', async () => {
   await new App({ databaseUrl }).migrate();
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use vtq::admin::{Scope, Token};
+use vtq::worker::QueuePattern;
 use vtq::{MessageId, QueueName};
 
 pub(crate) use self::fields::Field;
@@ -26,6 +27,10 @@ pub(crate) struct Caller {
     scopes: Vec<Scope>,
     /// `None` for all queues.
     queues: Option<Vec<String>>,
+    /// They also cover the queues that were created after `queues` was read.
+    patterns: Vec<QueuePattern>,
+    /// The topic patterns, or `None` for all topics.
+    topics: Option<Vec<String>>,
 }
 
 /// How a caller was identified.
@@ -46,13 +51,24 @@ impl Caller {
     pub(crate) fn with_rights(name: &str, kind: Kind, rights: Rights) -> Self {
         let scopes = [(true, Scope::View), (rights.may_read, Scope::Read), (rights.may_act, Scope::Operate)];
         let scopes = scopes.into_iter().filter_map(|(is_granted, scope)| is_granted.then_some(scope));
-        Self { name: name.to_owned(), kind, scopes: scopes.collect(), queues: None }
+        Self {
+            name: name.to_owned(),
+            kind,
+            scopes: scopes.collect(),
+            queues: None,
+            patterns: Vec::new(),
+            topics: None,
+        }
     }
 }
 
 impl From<Token> for Caller {
     fn from(token: Token) -> Self {
-        Self { name: token.name, kind: Kind::Token, scopes: token.scopes, queues: token.queues }
+        let Token { name, scopes, mut queues, topics, .. } = token;
+        let patterns =
+            queues.iter_mut().flat_map(|queues| queues.extract_if(.., |queue| queue.contains('*')));
+        let patterns = patterns.filter_map(|pattern| pattern.parse().ok()).collect();
+        Self { name, kind: Kind::Token, scopes, queues, patterns, topics }
     }
 }
 
@@ -71,6 +87,7 @@ enum Lack {
     Scope,
     Queue(String),
     AllQueues,
+    Topic(String),
     /// The queue that a job has moved to. The caller may not know its name.
     NewQueue,
     /// The right to a result, which a token without the scope `read` has only for its own messages.
@@ -83,6 +100,9 @@ impl fmt::Display for Denied {
             (Some(token), Lack::Scope) => write!(f, "token \"{token}\" lacks the scope {}", self.scope),
             (Some(token), Lack::Queue(queue)) => {
                 write!(f, "token \"{token}\" does not apply to queue \"{queue}\"")
+            }
+            (Some(token), Lack::Topic(topic)) => {
+                write!(f, "token \"{token}\" does not apply to topic \"{topic}\"")
             }
             (Some(token), Lack::AllQueues) => {
                 write!(f, "token \"{token}\" is limited to queues, so it may not add messages to a batch")
@@ -163,6 +183,16 @@ impl Access {
         self.caller.queues.as_deref()
     }
 
+    /// The topic patterns that the caller is limited to, or `None` for all topics.
+    pub(crate) fn topics(&self) -> Option<&[String]> {
+        self.caller.topics.as_deref()
+    }
+
+    /// The rejection of a publish to a topic that none of those patterns matches.
+    pub(crate) fn denied_topic(&self, topic: &str) -> Denied {
+        self.denied(Scope::Send, Lack::Topic(topic.to_owned()))
+    }
+
     /// The caller's permissions on its queues.
     pub(crate) fn rights(&self) -> Rights {
         Rights { may_read: self.has(Scope::Read), may_act: self.has(Scope::Operate) }
@@ -174,6 +204,7 @@ impl Access {
 
     fn covers(&self, queue: &str) -> bool {
         self.queues().is_none_or(|queues| queues.iter().any(|own| own == queue))
+            || self.caller.patterns.iter().any(|pattern| pattern.matches(queue))
     }
 
     pub(crate) fn allows(&self, scope: Scope, queue: &str) -> bool {

@@ -70,6 +70,7 @@ pub(crate) fn router(
         (Scope::Send, routes!(send::send)),
         (Scope::Send, routes!(send::send_bulk)),
         (Scope::Send, routes!(send::send_raw)),
+        (Scope::Send, routes!(send::publish::publish)),
         (Scope::Send, routes!(webhooks::receive_webhook)),
         (Scope::Send, routes!(signals::send_signal)),
         (Scope::Send, routes!(signals::send_signal_by_key)),

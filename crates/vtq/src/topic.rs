@@ -196,7 +196,8 @@ impl Vtq {
         self.publish_with(topic, &Outgoing::new(message)?, &SendOptions::default()).await
     }
 
-    /// Publishes a message with headers, a delay, an expiry or a group key.
+    /// Publishes a message with headers, a delay, an expiry, a group key, or a unique key and `unique_for`. The
+    /// unique key applies to each copy separately, and a skipped copy has the ID of the earlier one.
     ///
     /// # Errors
     /// [`ErrorKind::InvalidArgument`](crate::ErrorKind::InvalidArgument) if any other option is set.

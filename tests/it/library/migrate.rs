@@ -171,6 +171,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (26, "record_idempotent_sends"),
             (27, "record_worker_kinds"),
             (28, "record_result_senders"),
+            (29, "add_patterns_and_topics"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -265,6 +266,7 @@ async fn second_migration_changes_nothing() {
         "record_idempotent_sends",
         "record_worker_kinds",
         "record_result_senders",
+        "add_patterns_and_topics",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

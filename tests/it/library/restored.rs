@@ -29,7 +29,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 28] = [
+const ALL: [(i32, &str); 29] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -58,6 +58,7 @@ const ALL: [(i32, &str); 28] = [
     (26, "record_idempotent_sends"),
     (27, "record_worker_kinds"),
     (28, "record_result_senders"),
+    (29, "add_patterns_and_topics"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.
@@ -117,6 +118,7 @@ async fn missing_catalog_tables_are_recreated() {
         "_queue",
         "_rate",
         "_result",
+        "_role_grant",
         "_schedule",
         "_sleeper",
         "_step",

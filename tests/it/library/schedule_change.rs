@@ -48,7 +48,7 @@ async fn run_worker_until(fixture: &Fixture, vtq: &Vtq, sent_ct: i64) {
 
 async fn connect_as(fixture: &Fixture, purpose: &str) -> (Vtq, String) {
     let role = format!("{}_{purpose}", fixture.db.name());
-    let grant = format!("CREATE ROLE {role}; SELECT vtq.grant('q', '{role}', '{purpose}')");
+    let grant = format!("CREATE ROLE {role}; SELECT vtq.grant('*', '{role}', '{purpose}')");
     fixture.client.batch_execute(&grant).await.unwrap();
     let options =
         ConnectOptions::from_url(fixture.db.url()).unwrap().param("options", &format!("-c role={role}"));

@@ -35,7 +35,7 @@ async fn options_that_a_publisher_cannot_set_are_rejected() {
 
     for (options, name) in [
         (SendOptions::new().priority(0), "priority"),
-        (SendOptions::new().unique_key("k"), "unique_key"),
+        (SendOptions::new().unique_key("k").on_conflict(vtq::OnConflict::Replace), "on_conflict"),
         (SendOptions::new().timeout(None), "timeout"),
     ] {
         let error = vtq.publish_with("a", &message, &options).await.unwrap_err();

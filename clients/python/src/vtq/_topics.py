@@ -15,9 +15,10 @@ from ._send import to_json
 _PUBLISH = """
 SELECT coalesce(json_agg(json_build_array(p.queue, p.msg_id) ORDER BY p.queue, p.msg_id), '[]')::text
 FROM jsonb_to_record($1::text::jsonb) AS o (topic text, message text, headers jsonb, delay float8,
-    visible_at timestamptz, expires_at timestamptz, group_key text),
+    visible_at timestamptz, expires_at timestamptz, group_key text, unique_key text, unique_for float8),
 vtq.publish(o.topic, o.message::jsonb, o.headers, delay => o.delay * interval '1 second', visible_at => o.visible_at,
-    expires_at => o.expires_at, group_key => o.group_key) AS p
+    expires_at => o.expires_at, group_key => o.group_key, unique_key => o.unique_key,
+    unique_for => o.unique_for * interval '1 second') AS p
 """
 
 
@@ -29,6 +30,8 @@ class PublishOptions(TypedDict, total=False):
     visible_at: datetime | None
     expires_at: datetime | None
     group_key: str | None
+    unique_key: str | None
+    unique_for: Duration | None
 
 
 class Published(NamedTuple):

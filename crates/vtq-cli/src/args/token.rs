@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use vtq::admin::Scope;
+use vtq::worker::QueuePattern;
 use vtq::{MessageId, QueueName};
 
 use super::duration::duration;
@@ -33,7 +34,7 @@ pub(crate) enum TokenCommand {
 ///
 /// read: view, and read payloads, results and error messages.
 ///
-/// send: send messages and signals.
+/// send: send messages and signals, and publish.
 ///
 /// work: lease messages and record their outcomes.
 ///
@@ -42,6 +43,8 @@ pub(crate) enum TokenCommand {
 #[command(after_help = "\
 Examples:
   vtq token create github --scope send --queue webhooks
+  vtq token create shop --scope send,work --queue 'shop_*'
+  vtq token create edge --scope send --topic 'order.*'
   vtq token create ann@example.com --scope read,operate")]
 pub(crate) struct CreateArgs {
     /// A unique name, which the audit log records
@@ -49,9 +52,12 @@ pub(crate) struct CreateArgs {
     /// The token's permissions
     #[arg(long = "scope", value_name = "SCOPE,...", value_delimiter = ',', value_parser = Item(scope()), required = true)]
     pub(crate) scopes: Vec<Scope>,
-    /// Limit the token to these queues [default: all queues]
-    #[arg(long = "queue", value_name = "QUEUE,...", value_delimiter = ',', value_parser = Item(str::parse::<QueueName>))]
-    pub(crate) queues: Vec<QueueName>,
+    /// Limit the token to these queues, or to patterns such as 'shop_*' [default: all queues and topics]
+    #[arg(long = "queue", value_name = "QUEUE,...", value_delimiter = ',', value_parser = Item(str::parse::<QueuePattern>))]
+    pub(crate) queues: Vec<QueuePattern>,
+    /// Limit the token to publishing to these topic patterns, and to the queues of --queue
+    #[arg(long = "topic", value_name = "PATTERN,...", value_delimiter = ',')]
+    pub(crate) topics: Vec<String>,
 }
 
 fn scope() -> impl TypedValueParser<Value = Scope> {

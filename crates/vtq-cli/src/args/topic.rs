@@ -106,4 +106,10 @@ pub(crate) struct PublishArgs {
     /// Group whose messages run one at a time, in order, in each queue
     #[arg(long, value_name = "KEY")]
     pub(crate) group_key: Option<String>,
+    /// Skip each copy whose queue already has a job of its kind with this key
+    #[arg(long, value_name = "KEY")]
+    pub(crate) unique_key: Option<String>,
+    /// Keep the unique key for this long after a copy's success, at most 36500d
+    #[arg(long, value_name = "DURATION", value_parser = duration, allow_hyphen_values = true, requires = "unique_key")]
+    pub(crate) unique_for: Option<Duration>,
 }

@@ -12,8 +12,8 @@ pub(super) async fn run(global: &Global, output: Output, command: TokenCommand) 
     let vtq = global.connect().await?;
     match command {
         TokenCommand::Create(args) => {
-            let queues = (!args.queues.is_empty()).then_some(args.queues.as_slice());
-            let secret = vtq.create_token(&args.name, &args.scopes, queues).await?;
+            let topics: Vec<&str> = args.topics.iter().map(String::as_str).collect();
+            let secret = vtq.create_token_matching(&args.name, &args.scopes, &args.queues, &topics).await?;
             output.result(&secret, &json!({"name": args.name, "secret": secret}))?;
             output.advise("store the secret now: it cannot be shown again");
             Ok(Exit::Done)
@@ -44,26 +44,31 @@ pub(super) async fn run(global: &Global, output: Output, command: TokenCommand) 
 }
 
 fn table(tokens: &[Token]) -> Table {
-    let mut table = Table::new(["name", "scopes", "queues", "created", "created by"]).spare(&[
+    let mut table = Table::new(["name", "scopes", "queues", "topics", "created", "created by"]).spare(&[
         "scopes",
         "queues",
+        "topics",
         "created",
         "created by",
     ]);
     for token in tokens {
         let scopes: Vec<&str> = token.scopes.iter().map(|scope| scope.as_str()).collect();
-        let queues = match &token.queues {
-            None => Cell::text("(all)"),
-            Some(queues) if queues.is_empty() => Cell::text("(none)"),
-            Some(queues) => Cell::names(queues),
-        };
         table.row([
             Cell::text(&token.name),
             Cell::text(scopes.join(",")),
-            queues,
+            limit(token.queues.as_deref()),
+            limit(token.topics.as_deref()),
             Cell::time(token.created_at),
             Cell::text(&token.created_by),
         ]);
     }
     table
+}
+
+fn limit(names: Option<&[String]>) -> Cell {
+    match names {
+        None => Cell::text("(all)"),
+        Some([]) => Cell::text("(none)"),
+        Some(names) => Cell::names(names),
+    }
 }

@@ -105,6 +105,12 @@ async fn publish(global: &Global, output: Output, args: PublishArgs) -> anyhow::
     if let Some(key) = args.group_key {
         options = options.group_key(key);
     }
+    if let Some(key) = args.unique_key {
+        options = options.unique_key(key);
+    }
+    if let Some(duration) = args.unique_for {
+        options = options.unique_for(duration);
+    }
     let vtq = global.connect().await?;
     if let Some(duration) = args.expires_in {
         options = options.expires_at(from_now(&vtq, "--expires-in", duration).await?);

@@ -21,9 +21,11 @@ async fn grant_gives_what_its_dry_run_prints() {
     assert_eq!(done, dry);
     assert_eq!(dry.matches("GRANT USAGE ON SCHEMA vtq").count(), 1, "{dry}");
     assert!(dry.lines().all(|line| line.ends_with(&format!(" TO {role};"))), "{dry}");
-    let again = cli.run(&["grant", &role, "--to", "work", "--all"]);
+    let again = cli.run(&line);
     again.expect(0);
     assert_eq!(again.stderr(), format!("vtq: role `{role}` already has the required privileges"));
+    let for_later = cli.run(&["grant", &role, "--to", "work", "--all"]).done();
+    assert!(for_later.contains("'work', '*'"), "{for_later}");
     let json = cli.run(&["grant", &role, "--to", "work", "--all", "--json"]).json();
     assert_eq!(json, json!({"role": role, "queues": ["mails", "orders"], "granted": true, "statements": []}));
 
@@ -38,6 +40,27 @@ async fn grant_gives_what_its_dry_run_prints() {
     // PostgreSQL refuses this while anything is granted to it.
     cli.sql(&format!("DROP ROLE {role}")).await;
     assert!(cli.run(&["revoke", &role, "--all"]).failed().contains("does not exist"));
+}
+
+#[tokio::test]
+async fn one_command_gives_a_role_its_future_queues_and_its_topics() {
+    let cli = Cli::with_queues(&["audit"]).await;
+    let role = format!("{}_shop", cli.db.name());
+    cli.sql(&format!("CREATE ROLE {role}; SELECT vtq.subscribe('audit', '#')")).await;
+    let url = format!("{}?options=-c%20role%3D{role}", cli.db.url());
+    let as_role = |args: &[&str]| cli.run(&[args, &["--database-url", &url]].concat());
+    let publish = ["topic", "publish", "order.paid", "7", "--unique-key", "paid/7", "--unique-for", "1d"];
+
+    cli.run(&["grant", &role, "--to", "send,publish", "--queue", "shop_*", "--topic", "order.*"]).done();
+    cli.run(&["queue", "create", "shop_mails"]).done();
+
+    as_role(&["send", "shop_mails", "1"]).done();
+    assert_eq!([as_role(&publish).done(), as_role(&publish).done()], ["audit/1"; 2]);
+    cli.run(&["revoke", &role, "--topic", "order.*"]).done();
+    assert!(as_role(&publish).failed().contains("lacks the grant publish"));
+    assert!(cli.run(&["grant", &role, "--to", "publish"]).failed().contains("--topic"));
+    cli.run(&["revoke", &role, "--queue", "shop_*"]).done();
+    cli.sql(&format!("DROP ROLE {role}")).await;
 }
 
 #[tokio::test]

@@ -53,6 +53,8 @@ mod site;
 #[cfg(feature = "all-tests")]
 mod steps;
 #[cfg(feature = "all-tests")]
+mod teams;
+#[cfg(feature = "all-tests")]
 mod upkeep;
 #[cfg(feature = "all-tests")]
 mod web_ui;

@@ -72,6 +72,7 @@ fn variants(route: &str) -> &'static [&'static str] {
         "POST /q/{queue}/{id}/restart" => &[" step=token"],
         "POST /q/{queue}/{id}/signal" => &[" name=go&value=1"],
         "GET /schedules" => &["", "?name=nightly"],
+        "POST /api/v1/topics/{topic}/messages" => &[r#" {"payload": 1}"#],
         "POST /schedules" => &[" do=run&schedule=nightly"],
         "POST /q/{queue}/dead" => &[" act=stop&cause="],
         "POST /q/{queue}/purge" => &[" cause={cause}&number={dead}"],
@@ -143,6 +144,7 @@ fn expand(route: &str) -> Vec<String> {
         route.replace("{queue}", "orders").replace("/batches/{id}", "/batches/1").replace("{batch_id}", "1");
     let line =
         line.replace("{name}", "go").replace("{unique_key}", "MK_KEY2").replace("{schedule}", "nightly");
+    let line = line.replace("{topic}", "order.paid");
     let lines = variants(route).iter().map(|variant| format!("{line}{variant}").replace("{msg_id}", "{id}"));
     // Changes need only dead letters, and a completed, a retrying and a running message.
     let ids = if route.starts_with("POST") { &[1, 2, 3, 4, 6][..] } else { &IDS };

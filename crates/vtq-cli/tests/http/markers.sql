@@ -51,3 +51,4 @@ $$;
 SELECT vtq.redrive_start('orders', '{"unique_key": "MK_KEY27"}', rate => 1, patch => '{"p": "MK_PAYLOAD"}'), vtq.redrive_stop('orders');
 UPDATE vtq._worker SET open_breakers = jsonb_build_object('orders', now());
 INSERT INTO vtq._tick (name, tick_at, queue, msg_id, sent_at) SELECT 'nightly', now(), 'orders', min(msg_id), clock_timestamp() FROM vtq.orders_dlq;
+SELECT vtq.subscribe('orders', 'order.*');

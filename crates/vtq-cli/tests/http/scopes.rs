@@ -17,6 +17,7 @@ const ROUTES: &[(&str, &[Scope], &str)] = &[
     ("POST /queues/{queue}/pause", &[Operate], ""),
     ("POST /queues/{queue}/resume", &[Operate], ""),
     ("POST /queues/{queue}/messages", &[Send], r#"{"payload": 1}"#),
+    ("POST /topics/{topic}/messages", &[Send], r#"{"payload": 1}"#),
     ("POST /queues/{queue}/messages/raw", &[Send], "1"),
     ("POST /queues/{queue}/webhooks", &[Send], "a=1"),
     ("POST /queues/{queue}/messages/bulk", &[Send], r#"{"messages": [{"payload": 1}]}"#),
@@ -42,7 +43,8 @@ async fn status(site: &Site, route: &str, body: &'static str, token: Option<&str
     let (method, path) = route.split_once(' ').unwrap();
     let path = path.replace("{queue}", "orders").replace("{lease}", lease).replace("{batch_id}", "1");
     let path = path.replace("{msg_id}", lease.split(':').next().unwrap()).replace("{name}", "go");
-    let path = path.replace("{unique_key}", "order-7").replace("{schedule}", "nightly");
+    let path =
+        path.replace("{unique_key}", "order-7").replace("{schedule}", "nightly").replace("{topic}", "a");
     site.call(api(method, &path, token), body).await.status
 }
 
@@ -90,7 +92,8 @@ async fn each_route_accepts_only_its_scopes_and_queues() {
         for (scope, queue, token) in &tokens {
             // The list is filtered instead.
             let is_allowed = scopes.contains(scope)
-                && (*queue != Some("other") || matches!(route, "GET /queues" | "GET /schedules"));
+                && (*queue != Some("other") || matches!(route, "GET /queues" | "GET /schedules"))
+                && (queue.is_none() || !route.contains("{topic}"));
 
             let status = status(&site, route, body, Some(token), &lease).await;
 

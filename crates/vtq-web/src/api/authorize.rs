@@ -51,7 +51,7 @@ impl<S: Sync> FromRequestParts<S> for Target {
     }
 }
 
-/// Requires the scope or its alternative, for the queue in the path if there is one. It runs before the body is read.
+/// Requires the scope or its alternative, for the queue or the topic in the path if there is one. It runs before the body is read.
 /// Afterwards it records what the caller has viewed.
 pub(super) async fn check(
     State((api, scope, alternative)): State<(Arc<Api>, Scope, Option<Scope>)>,
@@ -102,6 +102,12 @@ async fn run(
         let queue = api.vtq.queue(name)?;
         access.require(scope, name)?;
         parts.extensions.insert(Target { queue, access: access.clone(), scope, secret });
+    }
+    if let Some((_, topic)) = params.iter().find(|(key, _)| *key == "topic")
+        && let Some(patterns) = access.topics()
+        && !api.vtq.covers_topic(patterns, topic).await?
+    {
+        return Err(access.denied_topic(topic).into());
     }
     parts.extensions.insert(access.clone());
     let response = next.run(Request::from_parts(parts, body)).await;

@@ -2,6 +2,7 @@
 
 mod idempotency;
 mod options;
+pub(super) mod publish;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,6 +6,7 @@ use crate::name::QueueName;
 use crate::queue::Queue;
 use crate::sql::call;
 use crate::sql::param::Params;
+use crate::worker::QueuePattern;
 
 /// A set of privileges that can be granted to a role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub enum Purpose {
     Work,
     /// Only send the messages of schedules.
     Fire,
-    /// Add and remove schedules for any queue.
+    /// Manage the queue's schedules and subscriptions.
     Plan,
     /// Send, pause, cancel, redrive and purge.
     Operate,
@@ -86,7 +87,7 @@ impl Vtq {
     /// Grants a role privileges on several queues, and returns the GRANT statements that were needed; see
     /// [`Queue::grant`](crate::Queue::grant). With `is_dry`, the statements are not run.
     ///
-    /// [`Purpose::Plan`] and [`Purpose::Serve`] apply to all queues, so `queues` may be empty for them.
+    /// [`Purpose::Serve`] needs no queue. Without a queue, [`Purpose::Plan`] applies to all.
     ///
     /// Each transaction covers 100 queues. After an error, the grants of earlier transactions remain.
     pub async fn grant_many(
@@ -107,6 +108,71 @@ impl Vtq {
             let granted = call::values::<_, String>(&*client, what, statement, params);
             statements.extend(client.bounded(what, granted).await?);
         }
+        Ok(statements)
+    }
+
+    /// Like [`grant_many`](Self::grant_many), for patterns. They also cover the queues that are created or renamed later.
+    pub async fn grant_matching(
+        &self,
+        patterns: &[QueuePattern],
+        role: &str,
+        purpose: Purpose,
+        is_dry: bool,
+    ) -> Result<Vec<String>> {
+        let texts: Vec<&str> = patterns.iter().map(AsRef::as_ref).collect();
+        let mut statements = Vec::new();
+        if patterns.iter().any(|pattern| pattern.name().is_none()) {
+            // An unknown name must fail before anything is granted.
+            self.matching_queues(patterns).await?;
+            let params: Params<'_> = &[&texts, &role, &purpose.word(), &is_dry];
+            let statement = "SELECT vtq._grant_patterns($1, $2, $3, $4)";
+            statements = self.values("grant privileges on queue patterns", statement, params).await?;
+        }
+        let queues = self.matching_queues(patterns).await?;
+        if !queues.is_empty() && !(purpose == Purpose::Plan && texts.contains(&"*")) {
+            statements.extend(self.grant_many(&queues, role, purpose, is_dry).await?);
+        }
+        Ok(statements)
+    }
+
+    /// Returns the existing queues that match the patterns. Fails with `QueueNotFound` for an unknown name.
+    #[doc(hidden)]
+    pub async fn matching_queues(&self, patterns: &[QueuePattern]) -> Result<Vec<QueueName>> {
+        let texts: Vec<&str> = patterns.iter().map(AsRef::as_ref).collect();
+        let statement = "SELECT unnest(vtq._matching_queues($1))";
+        let names: Vec<String> = self.values("find the queues", statement, &[&texts]).await?;
+        names.iter().map(|name| QueueName::new(name)).collect()
+    }
+
+    /// Lets a role publish to the topics that match a pattern, and returns the statements that were needed. With
+    /// `is_dry`, they are not run.
+    ///
+    /// # SQL
+    /// `vtq.grant_topic`
+    pub async fn grant_topic(&self, pattern: &str, role: &str, is_dry: bool) -> Result<Vec<String>> {
+        self.values("grant a topic", "SELECT vtq.grant_topic($1, $2, $3)", &[&pattern, &role, &is_dry]).await
+    }
+
+    /// Like [`revoke`](Self::revoke), for the patterns of [`grant_matching`](Self::grant_matching) and
+    /// [`grant_topic`](Self::grant_topic). The queue pattern `*` revokes everything, and the topic pattern `#` all topics.
+    pub async fn revoke_matching(
+        &self,
+        patterns: &[QueuePattern],
+        topics: &[&str],
+        role: &str,
+        is_dry: bool,
+    ) -> Result<Vec<String>> {
+        let texts: Vec<&str> = patterns.iter().map(AsRef::as_ref).collect();
+        let topics = topics.to_vec();
+        let (what, statement) = ("revoke privileges on queues", "SELECT vtq._revoke($1, $2, $3, $4)");
+        let queues = self.matching_queues(patterns).await?;
+        let mut statements = Vec::new();
+        if !is_dry && queues.len() > REVOKE_BATCH {
+            // A dry run checks the arguments before the first transaction commits.
+            self.values::<String>(what, statement, &[&texts, &role, &true, &topics]).await?;
+            statements = self.revoke(&queues, role, false).await?;
+        }
+        statements.extend(self.values::<String>(what, statement, &[&texts, &role, &is_dry, &topics]).await?);
         Ok(statements)
     }
 

@@ -35,6 +35,7 @@ impl Vtq {
             CROSS JOIN LATERAL to_regclass(format('vtq.%I', format(p.pattern, q.queue))) AS t (relation)
             CROSS JOIN LATERAL string_to_array(p.privilege, ' ') AS w (words)
             WHERE NOT CASE
+                WHEN p.pattern = '_schedule' AND q.queue = ANY ((SELECT vtq._planned_queues(current_user))::text[]) THEN true
                 WHEN p.privilege = 'USAGE' THEN has_sequence_privilege(t.relation, p.privilege)
                 WHEN w.words[2] IS NULL THEN has_table_privilege(t.relation, p.privilege)
                 ELSE has_column_privilege(t.relation, w.words[2], w.words[1])

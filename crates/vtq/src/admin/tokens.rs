@@ -14,6 +14,7 @@ use crate::error::Result;
 use crate::name::QueueName;
 use crate::sql::call::column;
 use crate::sql::param::Params;
+use crate::worker::QueuePattern;
 
 /// A permission of a [`Token`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
@@ -24,7 +25,7 @@ pub enum Scope {
     View,
     /// Also read payloads, headers, results and error messages.
     Read,
-    /// Send messages and signals.
+    /// Send messages and signals, and publish.
     Send,
     /// Lease messages, which includes their payloads, and record their outcomes.
     Work,
@@ -67,8 +68,10 @@ pub struct Token {
     pub name: String,
     /// Its permissions.
     pub scopes: Vec<Scope>,
-    /// The queues that it is limited to, or `None` for all queues.
+    /// The queues and queue patterns that it is limited to, or `None` for all queues.
     pub queues: Option<Vec<String>>,
+    /// The topic patterns that it may publish to, or `None` for all topics.
+    pub topics: Option<Vec<String>>,
     /// When it was created.
     pub created_at: DateTime<Utc>,
     /// The database role that created it.
@@ -89,6 +92,7 @@ impl FromRow for Token {
             name: column(row, "name", what)?,
             scopes: scopes.copied().collect(),
             queues: column(row, "queues", what)?,
+            topics: column(row, "topics", what)?,
             created_at: column(row, "created_at", what)?,
             created_by: column(row, "created_by", what)?,
         })
@@ -109,10 +113,36 @@ impl Vtq {
         scopes: &[Scope],
         queues: Option<&[QueueName]>,
     ) -> Result<String> {
+        let queues = queues.map(|queues| queues.iter().map(QueueName::as_str).collect());
+        self.store_token(name, scopes, queues, None).await
+    }
+
+    /// Creates a token for the present and future queues and the topics that match these patterns. If there are none,
+    /// it applies to all.
+    ///
+    /// # Errors
+    /// As [`create_token`](Self::create_token).
+    pub async fn create_token_matching(
+        &self,
+        name: &str,
+        scopes: &[Scope],
+        queues: &[QueuePattern],
+        topics: &[&str],
+    ) -> Result<String> {
+        let queues = (!queues.is_empty()).then(|| queues.iter().map(AsRef::as_ref).collect());
+        self.store_token(name, scopes, queues, (!topics.is_empty()).then(|| topics.to_vec())).await
+    }
+
+    async fn store_token(
+        &self,
+        name: &str,
+        scopes: &[Scope],
+        queues: Option<Vec<&str>>,
+        topics: Option<Vec<&str>>,
+    ) -> Result<String> {
         let scopes: Vec<&str> = scopes.iter().map(|scope| scope.as_str()).collect();
-        let queues: Option<Vec<&str>> = queues.map(|queues| queues.iter().map(QueueName::as_str).collect());
-        let params: Params<'_> = &[&name, &scopes, &queues];
-        let query = Query::new(self, "create a token", "SELECT vtq.create_token($1, $2, $3)", params);
+        let params: Params<'_> = &[&name, &scopes, &queues, &topics];
+        let query = Query::new(self, "create a token", "SELECT vtq.create_token($1, $2, $3, $4)", params);
         query.on(self.first().await?).await
     }
 
@@ -130,16 +160,26 @@ impl Vtq {
     /// Lists the tokens in order of name.
     ///
     /// # SQL
-    /// `vtq.tokens`
+    /// `vtq.tokens_v2`
     pub async fn tokens(&self) -> Result<Vec<Token>> {
-        let statement = "SELECT name, scopes, queues, created_at, created_by FROM vtq.tokens()";
+        let statement = "SELECT name, scopes, queues, topics, created_at, created_by FROM vtq.tokens_v2()";
         Query::new(self, "list tokens", statement, &[]).on(self.first().await?).await
     }
 
-    /// Returns the token that has this secret. For `vtq-web`.
+    /// Returns whether one of a token's patterns matches a topic. For `vtq-web`.
+    #[doc(hidden)]
+    pub async fn covers_topic(&self, patterns: &[String], topic: &str) -> Result<bool> {
+        let patterns: Vec<&str> = patterns.iter().map(String::as_str).collect();
+        let params: Params<'_> = &[&patterns, &topic];
+        let query = Query::new(self, "check a topic", "SELECT vtq._covers_topic($1, $2)", params);
+        query.on(self.first().await?).await
+    }
+
+    /// Returns the token that has this secret. Its queues include those that its patterns match. For `vtq-web`.
     #[doc(hidden)]
     pub async fn find_token(&self, secret: &str) -> Result<Option<Token>> {
-        let statement = "SELECT name, scopes, queues, created_at, created_by FROM vtq._find_token($1)";
+        let statement =
+            "SELECT name, scopes, queues, topics, created_at, created_by FROM vtq._find_token_v2($1)";
         let params: Params<'_> = &[&Sha256::digest(secret).to_vec()];
         Query::new(self, "verify a token", statement, params).on(self.first().await?).await
     }

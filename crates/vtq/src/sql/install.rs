@@ -268,6 +268,10 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._worke
 pub(super) const HAS_RESULT_SENDERS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._result') AND a.attname = 'sender')";
 
+/// Whether migration 29 has run.
+pub(super) const HAS_TOKEN_TOPICS: &str = "\
+EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._token') AND a.attname = 'topics')";
+
 /// Whether migration 23 has run.
 pub(super) const HAS_FLOORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._low_water') AND a.attname = 'floor_series')";

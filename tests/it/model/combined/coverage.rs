@@ -82,7 +82,7 @@ const OTHERS: &str = "
     pgmq.create_fifo_index pgmq.create_fifo_indexes_all pgmq.create_non_partitioned pgmq.create_partitioned
     pgmq.create_unlogged pgmq.detach_archive pgmq.disable_notify_insert pgmq.enable_notify_insert
     pgmq.update_notify_insert pgmq.notify_queue_listeners pgmq.metrics pgmq.metrics_all
-    vtq.create_token vtq.revoke_token";
+    vtq.create_token vtq.revoke_token vtq.grant_topic vtq.revoke_topic";
 
 /// The steps that are not among the functions that have written.
 pub(super) fn idle_steps<'a>(steps: &'a str, writers: &BTreeSet<String>) -> Vec<&'a str> {

@@ -202,7 +202,7 @@ CREATE ROLE operate_batch IN ROLE operate, batch;
 CREATE ROLE signal_batch IN ROLE signal;
 CREATE ROLE parent_batch IN ROLE work, send_unique, batch;
 SELECT vtq.create_queue('follow_ups', '{"auto_ddl": false}');
-SELECT vtq.grant('follow_ups', 'batch', 'batch');
+SELECT vtq.grant('follow_ups', 'batch', 'batch'), vtq.grant_topic('#', 'send_unique');
 GRANT USAGE ON SCHEMA pgmq TO operate;
 
 -- The model's triggers and isolation levels rule out the functions that run as the owner. So these roles also have the privileges
@@ -319,7 +319,7 @@ BEGIN
     END IF;
     FOR relation IN
         SELECT c.oid::regclass AS name, c.relkind FROM pg_class AS c
-        WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind IN ('r', 'S') AND c.relname NOT IN ('_queue', '_default', '_migration', '_subscription')
+        WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind IN ('r', 'S') AND c.relname NOT IN ('_queue', '_default', '_migration', '_subscription', '_role_grant')
     LOOP
         IF relation.relkind = 'S' THEN
             PERFORM setval(relation.name, 1, false);

@@ -93,6 +93,8 @@ mod subtransactions;
 #[cfg(feature = "all-tests")]
 mod suspects;
 #[cfg(feature = "all-tests")]
+mod team_grants;
+#[cfg(feature = "all-tests")]
 mod teams;
 #[cfg(feature = "all-tests")]
 mod version;

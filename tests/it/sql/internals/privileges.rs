@@ -22,7 +22,7 @@ async fn fire_grant_sends_schedules_without_the_work_grant() {
     let s = Session::with_queue("{}").await;
     let (sender, planner) = (Role::create(&s, "sender").await, Role::create(&s, "planner").await);
     s.run(&format!(
-        "SELECT vtq.grant('q', '{}', 'fire'), vtq.grant('q', '{}', 'plan')",
+        "SELECT vtq.grant('q', '{}', 'fire'), vtq.grant('*', '{}', 'plan')",
         sender.name(),
         planner.name()
     ))

@@ -31,7 +31,7 @@ pub(super) async fn runs(s: &Session) -> Vec<String> {
 async fn with_grants(s: &Session, purposes: &[&str]) -> Session {
     let role = Role::create(s, &purposes.join("_")).await;
     for purpose in purposes {
-        s.run(&format!("SELECT vtq.grant('q', '{}', '{purpose}')", role.name())).await;
+        s.run(&format!("SELECT vtq.grant('*', '{}', '{purpose}')", role.name())).await;
     }
     let session = s.another().await;
     session.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;

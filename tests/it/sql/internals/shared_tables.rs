@@ -100,7 +100,7 @@ async fn every_shared_table_is_described() {
         )";
     assert_eq!(tables(&s, &format!("({is_valid}) IS NOT TRUE")).await, [""; 0]);
     let unknown = "vtq._shared_grants() WHERE to_regclass('vtq.' || relation) IS NULL
-        OR NOT purposes <@ '{send,send_unique,work,fire,plan,operate,read,batch,serve,signal}'";
+        OR NOT purposes <@ '{send,send_unique,work,fire,plan,operate,read,batch,serve,signal,publish,plan_queue}'";
     assert_eq!(s.count(unknown).await, 0);
 }
 
@@ -245,7 +245,7 @@ async fn each_purpose_has_exactly_the_described_privileges() {
     for purpose in
         ["send", "send_unique", "work", "fire", "plan", "operate", "read", "batch", "serve", "signal"]
     {
-        s.run(&format!("SELECT vtq.grant('q', '{name}', '{purpose}')")).await;
+        s.run(&format!("SELECT vtq.grant('*', '{name}', '{purpose}')")).await;
 
         let granted = format!(
             "SELECT DISTINCT c.relname || ' ' || a.privilege_type

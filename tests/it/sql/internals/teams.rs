@@ -6,36 +6,48 @@ use crate::sql::session::Session;
 /// Creates a role with these purposes on `q`, and returns a session that acts as it.
 async fn granted(s: &Session, purposes: &str) -> (Session, Role) {
     let role = Role::create(s, &purposes.replace(',', "_")).await;
-    s.run(&format!("SELECT vtq.grant('q', '{}', p) FROM unnest('{{{purposes}}}'::text[]) AS p", role.name()))
+    for purpose in purposes.split(',') {
+        s.run(&match purpose {
+            "publish" => format!("SELECT vtq.grant_topic('q.#', '{}')", role.name()),
+            _ => format!("SELECT vtq.grant('q', '{}', '{purpose}')", role.name()),
+        })
         .await;
+    }
     let session = s.another().await;
     session.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
     (session, role)
 }
 
-/// The other team's queue has a message in each state, a step, a result and an operation that can be undone.
+/// The other team's queue has a message in each state, a step, a result, an operation that can be undone, and a
+/// batch. It has a schedule and a subscription, which are both named `theirs`.
 const THEIRS: &str = r#"
     SELECT vtq.create_queue('alerts'), vtq.create_queue('theirs', '{"on_dead": "alerts"}'), vtq.set_queue('q', '{"on_dead": "alerts"}');
     SELECT vtq.request_result('theirs', vtq.send('theirs', '"S3CRET"', unique_key => n::text)) FROM generate_series(1, 5) AS n;
     SELECT vtq.read('theirs', '1 h', 3);
     SELECT vtq.signal('theirs', 1, 'earlier', '"S3CRET"'), vtq.ack_with_result('theirs', 2, 1, '"S3CRET"'), vtq.cancel_with_undo('theirs', 5);
-    SELECT vtq.dead_letter('theirs', 3, 1, 'permanent_failure', '{"message": "S3CRET"}'::jsonb)"#;
+    SELECT vtq.dead_letter('theirs', 3, 1, 'permanent_failure', '{"message": "S3CRET"}'::jsonb);
+    SELECT vtq.schedule_add('theirs', '@yearly', 'theirs', '"S3CRET"'), vtq.subscribe('theirs', 'theirs'), vtq.batch_create();
+    SELECT vtq.schedule_run('theirs'), vtq.send('theirs', '"S3CRET"', '{"vtq_batch_id": 1}')"#;
 
-/// Calls each function that takes a queue or runs as the owner, for the other team's queue, and then reads every table.
+/// Calls each function that takes a queue, a schedule, a batch or a topic, for those of the other team, and then reads every table.
 /// Returns the statements that have shown a secret or changed that team's data.
 const TRY_EVERYTHING: &str = r#"
     CREATE FUNCTION public.their_data() RETURNS text LANGUAGE sql SECURITY DEFINER AS $$
         SELECT concat(
             ARRAY(SELECT t FROM vtq.theirs AS t), ARRAY(SELECT t FROM vtq.theirs_dlq AS t), ARRAY(SELECT t FROM vtq.theirs_archive AS t),
             ARRAY(SELECT t FROM vtq._theirs_removed AS t), ARRAY(SELECT t FROM vtq.alerts AS t), ARRAY(SELECT t FROM vtq._step AS t),
-            ARRAY(SELECT t FROM vtq._result AS t), ARRAY(SELECT (options, paused_until) FROM vtq._queue WHERE queue <> 'q' ORDER BY queue)
+            ARRAY(SELECT t FROM vtq._result AS t), ARRAY(SELECT (options, paused_until) FROM vtq._queue WHERE queue <> 'q' ORDER BY queue),
+            ARRAY(SELECT t FROM vtq._schedule AS t), ARRAY(SELECT t FROM vtq._tick AS t), ARRAY(SELECT t FROM vtq._subscription AS t),
+            ARRAY(SELECT t FROM vtq._batch AS t WHERE batch_id = 1), ARRAY(SELECT t FROM vtq._role_grant AS t WHERE queue <> 'q')
         )
     $$;
     CREATE TABLE public.statement AS
     SELECT DISTINCT format('SELECT string_agg(f::text, '' '') FROM (SELECT vtq.%I(%s)) AS f', p.proname, (
         SELECT string_agg(format('%L::%s', CASE
             WHEN a.name ~ 'queues$' THEN '{theirs}'
-            WHEN a.name ~ 'queue$' THEN 'theirs'
+            WHEN a.name ~ 'queue$|^(topic|pattern)$' OR a.name = 'name' AND p.proname ~ 'schedule|manual_run' THEN 'theirs'
+            WHEN a.name = 'action' THEN ('{remove,pause,resume,run}'::text[])[id]
+            WHEN a.name = 'cron' THEN '@daily'
             WHEN a.name ~ '^(msg_id|unique_key)$' THEN id::text
             WHEN a.name = 'msg_ids' THEN format('{%s}', id)
             WHEN a.type::text ~ '[]]$' THEN '{1}'
@@ -48,7 +60,7 @@ const TRY_EVERYTHING: &str = r#"
     )) AS sql
     FROM pg_proc AS p, generate_series(1, 4) AS id
     WHERE p.pronamespace = 'vtq'::regnamespace AND (p.proname !~ '^_' OR p.prosecdef) AND p.proname <> 'wait'
-        AND p.proargnames[1:p.pronargs] && '{queue,queues,from_queue}'
+        AND (p.proargnames[1:p.pronargs] && '{queue,queues,from_queue,batch_id,batch_ids,topic}' OR p.proname ~ 'schedule|manual_run')
     UNION ALL
     SELECT format('SELECT string_agg(t::text, '' '') FROM %s AS t', c.oid::regclass)
     FROM pg_class AS c WHERE c.relnamespace = 'vtq'::regnamespace AND c.relkind IN ('r', 'p', 'v')
@@ -81,12 +93,24 @@ async fn no_grant_reads_or_changes_the_queues_of_another_team() {
     s.run(TRY_EVERYTHING).await;
     assert!(s.count("public.violations()").await > 50, "the statements have no effect even for the owner");
 
-    for purpose in
-        ["send", "send_unique", "work", "fire", "plan", "operate", "read", "batch", "serve", "signal"]
-    {
+    // The grants fire, operate and batch use tables that all queues share. The manual states what that permits.
+    for (purpose, permitted) in [
+        ("send", "^$"),
+        ("send_unique", "^$"),
+        ("work", "^$"),
+        ("fire", "schedule_(pause|resume)|_schedule AS"),
+        ("plan", "^$"),
+        ("operate", "batch_seal"),
+        ("read", "^$"),
+        ("batch", "batch_seal"),
+        ("serve", "^$"),
+        ("signal", "^$"),
+        ("publish", "^$"),
+    ] {
         let (session, role) = granted(&s, purpose).await;
 
-        assert_eq!(session.values::<String>("SELECT public.violations()").await, [""; 0], "{purpose}");
+        let violations = format!("SELECT v FROM public.violations() AS v WHERE v !~ '{permitted}'");
+        assert_eq!(session.values::<String>(&violations).await, [""; 0], "{purpose}");
         role.drop(&s).await;
     }
 }

@@ -183,34 +183,10 @@ async fn subscriptions_follow_a_rename_and_are_dropped_with_their_queue() {
 }
 
 #[tokio::test]
-async fn a_publisher_needs_the_grant_send_on_every_subscriber() {
-    let s = with_subscribers().await;
-    let role = Role::create(&s, "publisher").await;
-    let grant = async |queue, purpose| {
-        s.run(&format!("SELECT vtq.grant('{queue}', '{}', '{purpose}')", role.name())).await
-    };
-    let publisher = s.another().await;
-    publisher.run(&format!("SET SESSION AUTHORIZATION {}", role.name())).await;
-
-    grant("q", "send").await;
-    assert_eq!(publish(&publisher, "order.new").await, ["q/1"]);
-    assert_eq!(publisher.code("SELECT vtq.publish('order.paid', '1')").await, "42501");
-    assert_eq!(publisher.code("SELECT vtq.subscribe('q', '#')").await, "42501");
-    assert_eq!(s.count("vtq.q").await, 1);
-
-    grant("r", "send").await;
-    grant("r", "plan").await;
-    assert_eq!(publish(&publisher, "order.paid").await.len(), 2);
-    publisher.run("SELECT vtq.subscribe('r', '#'); SELECT vtq.subscribe('r', '#'); SELECT vtq.unsubscribe('r', '#')").await;
-    role.drop(&s).await;
-}
-
-#[tokio::test]
 async fn a_publish_that_waits_for_a_drop_or_a_rename_reaches_the_remaining_subscribers() {
     let s = with_subscribers().await;
     let role = Role::create(&s, "publisher").await;
-    s.run(&format!("SELECT vtq.grant(q, '{}', 'send') FROM unnest('{{q,r}}'::text[]) AS q", role.name()))
-        .await;
+    s.run(&format!("SELECT vtq.grant('q', '{0}', 'send'), vtq.grant_topic('#', '{0}')", role.name())).await;
     // The publisher waits for the first change. The second is for a queue that it has already reached.
     for (first, second, expected) in [
         ("vtq.rename_queue('r', 't')", "vtq.rename_queue('q', 'p')", vec!["p/1", "t/1"]),

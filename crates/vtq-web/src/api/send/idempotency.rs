@@ -3,8 +3,10 @@
 use axum::http::{HeaderMap, StatusCode};
 use sha2::{Digest, Sha256};
 use utoipa::IntoParams;
-use vtq::{Outgoing, SendOptions, SendReport};
+use vtq::topic::Published;
+use vtq::{Outgoing, SendOptions, SendReport, Vtq};
 
+use crate::access::Access;
 use crate::api::authorize::Target;
 use crate::api::problem::Problem;
 use crate::exact_json::ExactJson;
@@ -46,12 +48,33 @@ impl Idempotency {
         options: &SendOptions,
     ) -> Result<Vec<SendReport>, Problem> {
         let key = (target.access.name(), self.key.as_str());
-        target.queue.send_idempotently(messages, options, key, &self.digest).await?.ok_or_else(|| {
-            let detail = format!(
-                "nothing was sent: Idempotency-Key {:?} is in use for a request with another body; use a new key",
-                self.key
-            );
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused", detail)
-        })
+        target
+            .queue
+            .send_idempotently(messages, options, key, &self.digest)
+            .await?
+            .ok_or_else(|| self.reused())
+    }
+
+    /// Publishes a message, unless the caller has used this key before. Returns the copies, and whether they are new.
+    pub(super) async fn publish(
+        &self,
+        vtq: &Vtq,
+        access: &Access,
+        topic: &str,
+        message: &Outgoing,
+        options: &SendOptions,
+    ) -> Result<(Vec<Published>, bool), Problem> {
+        let key = (access.name(), self.key.as_str());
+        vtq.publish_idempotently(topic, message, options, key, &self.digest)
+            .await?
+            .ok_or_else(|| self.reused())
+    }
+
+    fn reused(&self) -> Problem {
+        let detail = format!(
+            "nothing was sent: Idempotency-Key {:?} is in use for a request with another body; use a new key",
+            self.key
+        );
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "idempotency_key_reused", detail)
     }
 }
