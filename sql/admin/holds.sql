@@ -149,6 +149,8 @@ AS $$
     ),
     stored AS MATERIALIZED (
         SELECT d.type, d.name, d.jobs, d.migrated_at, o.revision, o.kind, o.schedule, o.held_since IS NOT NULL AS is_held,
+            -- A held schedule can still send its runs later, but a subscription cannot. So an older worker never removes one.
+            coalesce(d.migrated_at, CASE d.type WHEN 'subscription' THEN d.declared_at END, '-infinity') AS wanted_at,
             (starting ? object) IS TRUE OR EXISTS (SELECT FROM running AS r WHERE r.declared ? object) AS is_wanted
         FROM vtq._declaration AS d
         CROSS JOIN vtq._declared_object(d.type, d.queue, d.name) AS object
@@ -176,7 +178,7 @@ AS $$
         WHEN s.type = 'schedule' AND vtq._owes_run(s.schedule) THEN false
         ELSE EXISTS (
             SELECT FROM running AS r
-            WHERE r.started_at > coalesce(s.migrated_at, '-infinity') AND r.jobs && s.jobs
+            WHERE r.started_at > s.wanted_at AND r.jobs && s.jobs
                 AND vtq._has_handler(r.jobs, $1, CASE s.type WHEN 'subscription' THEN s.kind END)
         )
     END

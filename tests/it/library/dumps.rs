@@ -21,10 +21,11 @@ pub(super) const FORMAT_10: Dump = include_bytes!("released/format_10.sql.gz");
 pub(super) const FORMAT_11: Dump = include_bytes!("released/format_11.sql.gz");
 pub(super) const FORMAT_12: Dump = include_bytes!("released/format_12.sql.gz");
 pub(super) const FORMAT_13: Dump = include_bytes!("released/format_13.sql.gz");
+pub(super) const FORMAT_14: Dump = include_bytes!("released/format_14.sql.gz");
 pub(super) const RELEASE_0_2_0: Dump = include_bytes!("released/release_0_2_0.sql.gz");
-pub(super) const FORMATS: [Dump; 13] = [
+pub(super) const FORMATS: [Dump; 14] = [
     FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7, FORMAT_8, FORMAT_9, FORMAT_10,
-    FORMAT_11, FORMAT_12, FORMAT_13,
+    FORMAT_11, FORMAT_12, FORMAT_13, FORMAT_14,
 ];
 
 /// Does what psql does with a dump: statements as they stand, and the rows of a COPY up to the line `\.`.

@@ -9,7 +9,7 @@ use vtq_tests::TestDb;
 
 use super::dumps::{
     Dump, FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_8, FORMAT_9, FORMAT_10, FORMAT_11,
-    FORMAT_12, FORMAT_13, FORMATS, RELEASE_0_2_0, restore,
+    FORMAT_12, FORMAT_13, FORMAT_14, FORMATS, RELEASE_0_2_0, restore,
 };
 
 /// A query for each table except the record of migrations, which returns the columns that the table has now, one line per
@@ -145,6 +145,19 @@ async fn data_of_format_5_is_usable() {
         ["0"],
         "the orphan is cancelled"
     );
+}
+
+#[tokio::test]
+async fn data_of_format_14_is_usable() {
+    let (_db, client, _) = opened_from(FORMAT_14).await;
+    let next = "SELECT message::text FROM vtq.read('kinds') AS r, vtq.ack_one('kinds', r.msg_id, r.read_ct)";
+    let signal = "SELECT outcome FROM vtq.signal_by_key('kinds', '7', 'paid', kind => 'invoice')";
+
+    assert_eq!(values(&client, next).await, ["3"]);
+    client.batch_execute("SELECT vtq.batch_finish()").await.unwrap();
+    assert_eq!(values(&client, "SELECT state FROM vtq._batch WHERE name = 'waits'").await, ["succeeded"]);
+    assert_eq!(values(&client, signal).await, ["stored"]);
+    assert_eq!([values(&client, next).await, values(&client, next).await], [["1"], ["2"]]);
 }
 
 #[tokio::test]

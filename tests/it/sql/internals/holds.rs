@@ -139,6 +139,12 @@ async fn subscription_is_removed_only_by_a_worker_with_its_handler() {
         ("an operator takes it over", "stop wide, subscribe order.*, wait 24h", "ship"),
         ("no worker runs", "reset, migrate wide, migrate narrow, wait 24h", "ship"),
         ("the worker lacks its kind", "start no_ship", "ship"),
+        (
+            "its only worker restarts beside an older one",
+            "reset, start narrow, start wide, stop wide",
+            "ship",
+        ),
+        ("the older version is deployed again", "start narrow", ""),
     ])
     .await;
 }
