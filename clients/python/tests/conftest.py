@@ -45,6 +45,7 @@ def url(migrated_url):
             SELECT vtq.schedule_remove(name) FROM vtq.schedule_list();
             SELECT vtq.drop_queue(name) FROM unnest(ARRAY(SELECT queue_name FROM vtq.metrics_all())) AS name;
             SELECT vtq.create_queue('default');
+            DELETE FROM vtq._worker;
             DROP TABLE IF EXISTS effect;
             CREATE TABLE effect (n integer)
         """)

@@ -144,7 +144,7 @@ def test_only_sends_and_schedules_default_to_the_first_of_several_queues(app, db
     app.migrate()
     msg_id = export.enqueue(db, "acme")
     export.in_queue("urgent").enqueue(db, "globex")
-    export.schedule_add(db, vtq.Schedule("0 0 29 2 *", arguments={"tenant": "acme"}))
+    export.schedule_add(db, vtq.Schedule("0 0 29 2 *", name="acme", arguments={"tenant": "acme"}))
 
     for call in (
         *(

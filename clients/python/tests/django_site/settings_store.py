@@ -1,5 +1,6 @@
 from settings import DATABASES
 
+SECRET_KEY = "test"
 INSTALLED_APPS = ["vtq.django", "store"]
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
 DATABASES["default"]["CONN_MAX_AGE"] = None

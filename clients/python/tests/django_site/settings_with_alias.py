@@ -1,5 +1,6 @@
 from settings import DATABASES
 
+SECRET_KEY = "test"
 INSTALLED_APPS = ["vtq.django", "shop"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}, "jobs": DATABASES["default"]}
 DATABASES["jobs"]["TEST"] = {"DEPENDENCIES": []}

@@ -67,8 +67,6 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         self._queue_options: dict[str, dict[str, Any]] = self.options.get("queues", {})
         self._keep_result = self.options.get("keep_result")
         self.supports_get_result = bool(self._keep_result)
-        # Reports a missing SECRET_KEY before any task is enqueued.
-        _result_ids.secrets(self.supports_get_result)
 
     @property
     def task_class(self) -> Any:
@@ -96,6 +94,8 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         self.validate_task(task)
+        # Reports a missing SECRET_KEY before the task is enqueued. A build can import the tasks without one.
+        _result_ids.secrets(self.supports_get_result)
         sent = _results.header(task)
         record = {"args": args, "kwargs": kwargs, "status": "READY", "attempts": 0, "sent": sent}
         result = _results.build(task, self.alias, "", "", record)
