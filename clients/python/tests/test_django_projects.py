@@ -100,6 +100,22 @@ for _ in "before", "after":
     finish(project(script, 'VTQ["OPTIONS"]["keep_result"] = True', tasks=tasks))
 
 
+def test_a_task_sees_the_id_that_its_sender_has_got(project):
+    tasks = "@task(takes_context=True)\ndef own(context): return context.task_result.id"
+    script = """
+from django.conf import settings
+from django.db import connection
+from shop.tasks import own
+rotated, old = own.enqueue(), own.enqueue()
+connection.cursor().execute("UPDATE vtq.default SET headers = headers #- '{django_task,key}' WHERE msg_id = 2")
+settings.SECRET_KEY, settings.SECRET_KEY_FALLBACKS = "new", [settings.SECRET_KEY]
+run_jobs()
+assert [own.get_result(result.id).return_value for result in (rotated, old)] == [rotated.id, "default/2"]
+"""
+
+    finish(project(script, 'VTQ["OPTIONS"]["keep_result"] = True', tasks=tasks))
+
+
 def test_a_task_with_an_odd_return_value_succeeds_in_a_worker(project):
     tasks = "@task\ndef odd(index): return [object(), float('nan'), '\\0', {'a': len}][index]"
     script = """

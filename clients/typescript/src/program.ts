@@ -17,7 +17,9 @@ const MISSING = HAS_PACKAGE
 
 /** Returns VTQ_BINARY, or else the program of the platform's package, or else the one in the PATH. */
 export function binary(): string {
-  if (process.env.VTQ_BINARY) return process.env.VTQ_BINARY;
+  const chosen = process.env.VTQ_BINARY;
+  // This package's command would execute itself forever.
+  if (chosen && !filesNamed(chosen).slice(0, 1).some(isOwnCommand)) return chosen;
   // In a bundle, the location may be missing or invented, but the main script is usually near node_modules.
   for (const file of [location, process.argv[1]]) {
     const path = file && programNear(file);

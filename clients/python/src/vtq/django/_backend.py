@@ -94,9 +94,7 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         self.validate_task(task)
-        # Reports a missing SECRET_KEY before the task is enqueued. A build can import the tasks without one.
-        _result_ids.secrets(self.supports_get_result)
-        sent = _results.header(task)
+        sent = _results.header(task, _result_ids.fingerprint(_result_ids.secrets(self.supports_get_result)[0]))
         record = {"args": args, "kwargs": kwargs, "status": "READY", "attempts": 0, "sent": sent}
         result = _results.build(task, self.alias, "", "", record)
         options = _options.for_call(task, result.args, result.kwargs)
@@ -148,8 +146,8 @@ class Backend(backends.BaseTaskBackend):  # type: ignore[misc, name-defined]
         app._discover(None)
         return app
 
-    def _result_id(self, queue: str, msg_id: int) -> str:
-        return _result_ids.of(self.database, queue, msg_id, _result_ids.secrets(self.supports_get_result)[0])
+    def _result_id(self, queue: str, msg_id: int, sent: dict[str, Any] | None = None) -> str:
+        return _result_ids.as_sent(self.database, queue, msg_id, _result_ids.secrets(self.supports_get_result), sent)
 
     def _definer(self, app: App, queues: list[str]) -> Callable[[str | None], None]:
         """Returns a function that imports a task by its path, and defines a job for each task that lacks one."""

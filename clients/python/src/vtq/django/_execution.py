@@ -28,7 +28,7 @@ class _Backend(Protocol):
     database: str
     supports_get_result: bool
 
-    def _result_id(self, queue: str, msg_id: int) -> str: ...
+    def _result_id(self, queue: str, msg_id: int, sent: dict[str, Any] | None = None) -> str: ...
 
 
 def handler(backend: _Backend, task: Any) -> Callable[..., Any]:
@@ -98,7 +98,7 @@ def _running_result(backend: _Backend, task: Any, ctx: Context, args: list[Any],
         "sent": ctx.headers.get(_results.HEADER),
         "deliveries": _deliveries(backend, ctx),
     }
-    result_id = backend._result_id(ctx.queue, ctx.msg_id)
+    result_id = backend._result_id(ctx.queue, ctx.msg_id, ctx.headers.get(_results.HEADER))
     return _results.build(task, backend.alias, ctx.queue, result_id, record)
 
 

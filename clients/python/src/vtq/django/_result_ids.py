@@ -6,6 +6,7 @@ Django allows fewer than 64 characters, which leaves no room for the queue's nam
 import json
 import re
 from collections.abc import Iterable
+from typing import Any
 
 from django import db
 from django.conf import settings
@@ -27,6 +28,21 @@ def secrets(keeps_results: bool) -> list[str]:
 def of(database: str, queue: str, msg_id: int, secret: str) -> str:
     signature = salted_hmac("vtq.django.result", f"{database}/{queue}/{msg_id:d}", secret, algorithm="sha256")
     return f"{msg_id:d}-{signature.hexdigest()[:32]}"
+
+
+def fingerprint(secret: str) -> str:
+    """Identifies a key in a message, because the key can change while the task is queued."""
+    return salted_hmac("vtq.django.key", "", secret, algorithm="sha256").hexdigest()[:8]
+
+
+def as_sent(database: str, queue: str, msg_id: int, keys: list[str], sent: dict[str, Any] | None) -> str:
+    """Returns the ID that the sender has got. `sent` is its header, which a scheduled task lacks."""
+    if sent is None:
+        return of(database, queue, msg_id, keys[0])
+    if "key" not in sent:
+        # Release 0.7.0 has enqueued the task.
+        return f"{queue}/{msg_id:d}"
+    return of(database, queue, msg_id, next((key for key in keys if fingerprint(key) == sent["key"]), keys[0]))
 
 
 def find(database: str, queues: Iterable[str], result_id: str) -> tuple[str, int] | None:

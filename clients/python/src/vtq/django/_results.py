@@ -19,7 +19,7 @@ from ._tasks import package_of
 Record = dict[str, Any]
 
 HEADER = "django_task"
-"""Has the sender's `enqueued_at`, `priority` and `run_after`. A scheduled task lacks it."""
+"""Has the sender's `enqueued_at`, `priority`, `key` and `run_after`. A scheduled task lacks it."""
 
 _ATTEMPTS = {"running", "failed", "panicked", "timed_out", "permanent", "undecodable", "abandoned", "late_failure"}
 _MESSAGE = "jsonb_to_record($1::text::jsonb) AS o (queue text, msg_id bigint)"
@@ -74,9 +74,9 @@ def read_deliveries(database: str, queue: str, msg_id: int) -> list[Record]:
     return list(_fetch(database, f"SELECT ({_DELIVERIES})::text FROM {_MESSAGE}", queue, msg_id))
 
 
-def header(task: Any) -> Record:
+def header(task: Any, key_fingerprint: str) -> Record:
     run_after = {} if task.run_after is None else {"run_after": task.run_after.isoformat()}
-    return {"enqueued_at": now(), "priority": int(task.priority), **run_after}
+    return {"enqueued_at": now(), "priority": int(task.priority), "key": key_fingerprint, **run_after}
 
 
 def now() -> str:
