@@ -23,7 +23,7 @@ const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("vtq", &["publish"], "`vtq topic publish TOPIC MESSAGE`, or `vtq send QUEUE MESSAGE` for one queue"),
     ("vtq", &["receive", "dequeue", "fetch", "poll", "receive-message"], "`vtq read QUEUE`"),
     ("vtq", &["pop"], "`vtq read QUEUE`, then `vtq ack QUEUE/ID:READ_CT`"),
-    ("vtq", &["archive", "complete", "done", "delete-message"], "`vtq ack QUEUE/ID:READ_CT`"),
+    ("vtq", &["complete", "done", "delete-message"], "`vtq ack QUEUE/ID:READ_CT`"),
     ("vtq", &["nack", "reject"], "`vtq fail QUEUE/ID:READ_CT`"),
     ("vtq", &["set-vt", "set_vt", "touch", "change-message-visibility"], "`vtq extend QUEUE/ID:READ_CT`"),
     ("vtq", &["snooze"], "`vtq defer QUEUE/ID:READ_CT`"),

@@ -336,7 +336,10 @@ async fn dead_letters_whose_unique_key_is_taken_are_skipped_and_reported() {
     let all = cli.run(&["dlq", "retry-all", "orders"]).done();
 
     assert!(one.contains(r#"unique_key "1" of dead letter orders/1 is taken by message 3"#), "{one}");
-    assert_eq!(all, "1 dead letter retried; 1 skipped: another message has the unique key or the id");
+    assert_eq!(
+        all,
+        "1 dead letter retried; 1 skipped: expired, replaced by a newer success, or the unique key is in use"
+    );
 }
 
 #[tokio::test]

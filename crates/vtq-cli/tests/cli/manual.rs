@@ -54,7 +54,7 @@ async fn the_topic_examples_deliver_a_copy_per_queue_and_kind() {
 
     run_examples(&cli, include_str!("../../../../docs/manual/topics.md"));
 
-    assert_eq!(cli.sql("SELECT ((SELECT count(*) FROM vtq.audit), count(*)) FROM vtq.mails").await, "(2,3)");
+    assert_eq!(cli.sql("SELECT ((SELECT count(*) FROM vtq.audit), count(*)) FROM vtq.mails").await, "(3,4)");
 }
 
 #[tokio::test]

@@ -278,10 +278,14 @@ mod tests {
                 "_notices_as_owner",
                 "_outcomes_as_owner",
                 "_pause_as_owner",
+                "_publish_as_owner",
                 "_runs_as_owner",
+                "_schedule_add_as_owner",
+                "_schedule_change_as_owner",
                 "_schedules_as_owner",
                 "_sequences_as_owner",
                 "_signal_as_owner",
+                "_subscribe_as_owner",
             ]
         );
     }

@@ -309,7 +309,8 @@ impl Attempt {
 
     fn set_stuck(&mut self, now: Instant, actions: &mut Actions) {
         (self.state, actions.report_stuck) = (State::Stuck { since: now }, true);
-        let runs_again = self.rules.has_retry || self.cause == Some(CancelCause::Interrupted);
+        let runs_again = self.rules.has_retry
+            || matches!(self.cause, Some(CancelCause::Interrupted | CancelCause::LeaseLost));
         match self.cause {
             // The process is about to be killed.
             Some(CancelCause::Shutdown) if self.can_be_killed() => {}
@@ -330,6 +331,8 @@ impl Attempt {
         match self.cause {
             Some(CancelCause::Shutdown) => self.decide(Record::CutOff, actions),
             Some(CancelCause::Interrupted) => self.decide(Record::Released("interrupted"), actions),
+            // Only the lease of a cancelled message still needs an outcome.
+            Some(CancelCause::LeaseLost) => self.decide(Record::Released("cancelled"), actions),
             _ => self.decide(Record::TimedOut, actions),
         }
     }
