@@ -201,7 +201,7 @@ const CASES: &[Case] = &[
             "SELECT work('$queue', 1)",
         ],
         state: "finished: 1 completed, 1 skipped",
-        shown: &["using the same unique keys"],
+        shown: &["their unique keys are in use"],
         omitted: &[],
     },
     Case {
