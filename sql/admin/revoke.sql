@@ -40,6 +40,8 @@ DECLARE
     keeps_rows boolean := false;
     stored record;
 BEGIN
+    -- This checks the names. The list is made again under the lock.
+    PERFORM vtq._matching_queues(queues);
     PERFORM vtq._check_topic('pattern', t.pattern) FROM unnest(topics) AS t (pattern);
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles AS r WHERE r.rolname = role) THEN
         RAISE EXCEPTION 'role "%" does not exist', role USING ERRCODE = '22023';

@@ -1,6 +1,6 @@
 -- Up to 0.7.0, a role could publish to a topic if it could send to all of its subscribers.
 
--- vtq._is_old_publisher: whether a role could publish to a topic before migration 28.
+-- vtq._is_old_publisher: whether a role could publish to a topic before migration 29.
 --   topic    checked
 -- Later subscriptions do not count, so they cannot stop such a role.
 CREATE OR REPLACE FUNCTION vtq._is_old_publisher(role name, topic text)

@@ -10,7 +10,7 @@ import { z } from 'zod';
 
 import { database } from './support.js';
 
-const { databaseUrl, pool, rows } = await database();
+const { databaseUrl, pool } = await database();
 const nothing = () => {};
 const wait = { timeout: 120 };
 

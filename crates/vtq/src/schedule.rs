@@ -351,8 +351,8 @@ async fn add<C: Caller>(client: &C, schedule: &Schedule) -> Result<Created> {
         Some(code) => call::value(client, &what, sql::SCHEDULE_DECLARE, &[params, &[code]].concat()).await?,
     };
     let stored = match due(client, &schedule.name).await {
-        // A worker without the grant `plan` has only confirmed that the schedule exists as declared.
-        Err(error) if !is_new && error.kind() == ErrorKind::PermissionDenied => Vec::new(),
+        // The owner's functions have confirmed or written the schedule for this role. A worker computes its first run.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Vec::new(),
         stored => stored?,
     };
     for new in stored.iter().filter(|due| due.next_at.is_none()) {

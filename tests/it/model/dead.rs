@@ -34,8 +34,10 @@ impl Model {
     }
 
     pub(super) fn redrive_all(&mut self, who: Who, qty: usize, wanted: Option<&str>) -> usize {
+        let now = self.now();
+        let is_in_time = |m: &Message| wanted == Some("expired") || m.expires.is_none_or(|at| at > now);
         let ids = self.oldest_dead(who, qty, |m| match m.place {
-            Place::Dead { reason, .. } => wanted.is_none_or(|wanted| wanted == reason),
+            Place::Dead { reason, .. } => wanted.is_none_or(|wanted| wanted == reason) && is_in_time(m),
             _ => false,
         });
         ids.iter().filter(|id| self.redrive(who, **id, None)).count()

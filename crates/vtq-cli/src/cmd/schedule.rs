@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use serde_json::{Map, json};
-use vtq::schedule::{Missed, Schedule, ScheduleInfo, every, readable};
+use vtq::schedule::{Missed, Schedule, ScheduleInfo, ScheduleState, every, readable};
 use vtq::{Created, Vtq};
 
 use crate::args::Global;
@@ -43,6 +43,9 @@ async fn add(global: &Global, output: Output, args: AddArgs) -> anyhow::Result<E
     let next_at = info.as_ref().and_then(|info| info.next_at);
     let next = match next_at {
         Some(at) => format!("next run {}", timestamp(at)),
+        None if info.as_ref().is_some_and(|info| info.state == ScheduleState::New) => {
+            "a worker will compute its next run".into()
+        }
         None => "no future runs".into(),
     };
     let verb = if is_new { "added" } else { "changed" };

@@ -51,10 +51,12 @@ async fn one_command_gives_a_role_its_future_queues_and_its_topics() {
     let as_role = |args: &[&str]| cli.run(&[args, &["--database-url", &url]].concat());
     let publish = ["topic", "publish", "order.paid", "7", "--unique-key", "paid/7", "--unique-for", "1d"];
 
-    cli.run(&["grant", &role, "--to", "send,publish", "--queue", "shop_*", "--topic", "order.*"]).done();
+    cli.run(&["grant", &role, "--to", "send,plan,publish", "--queue", "shop_*", "--topic", "order.*"]).done();
     cli.run(&["queue", "create", "shop_mails"]).done();
 
     as_role(&["send", "shop_mails", "1"]).done();
+    as_role(&["schedule", "add", "daily", "--cron", "0 1 * * *", "--queue", "shop_mails", "--message", "1"])
+        .done();
     assert_eq!([as_role(&publish).done(), as_role(&publish).done()], ["audit/1"; 2]);
     cli.run(&["revoke", &role, "--topic", "order.*"]).done();
     assert!(as_role(&publish).failed().contains("lacks the grant publish"));

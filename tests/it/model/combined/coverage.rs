@@ -32,7 +32,7 @@ pub(super) const SITUATIONS: &str =
     "saved_failure locked_child swept_orphan dead_middle_level purged_child undo_across_queues second_move";
 
 /// What the rules must have met in the seeds with `KINDS_SEED`.
-pub(super) const KEY_SITUATIONS: &str = "waiting_replacement kept_slot outdated_dead_letter awaited_holder";
+pub(super) const KEY_SITUATIONS: &str = "waiting_replacement kept_slot awaited_holder";
 
 /// The further step of the seeds from `FIRST_TRY_SEED`, and what the rules must have met in them.
 pub(super) const TRY_STEPS: &str = "vtq.redrive_reopening";

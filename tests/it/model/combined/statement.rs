@@ -456,18 +456,18 @@ fn group_on_dead(pauses: bool) -> &'static str {
 
 fn read_sql(q: &str, reader: Reader, qty: usize) -> String {
     let timeout = hours(VISIBILITY_TIMEOUT);
+    // A worker names the table, so that it waits for the table's lock before the function's short lock timeout applies.
+    let quick_claim = |slots: &str| {
+        let call = format!(
+            r#"vtq."_{q}.claim_quickly"({timeout}, {qty}, '{{NULL}}', '{{NULL}}', 1, {slots}, NULL, NULL, NULL)"#
+        );
+        format!("(SELECT * FROM {call} WHERE NOT EXISTS (SELECT FROM vtq.{q} WHERE false))")
+    };
     match reader {
         Reader::Client => format!("vtq.read('{q}', {timeout}, {qty})"),
         Reader::Worker => format!("vtq.read('{q}', {timeout}, {qty}, holder => 1)"),
-        Reader::QuickClaim => {
-            format!(
-                r#"vtq."_{q}.claim_quickly"({timeout}, {qty}, '{{NULL}}', '{{NULL}}', 1, NULL, NULL, NULL, NULL, NULL)"#
-            )
-        }
-        Reader::Prefetcher => {
-            let terms = format!("{FREE_SLOTS}, {FREE_SLOTS}, NULL, NULL, NULL");
-            format!(r#"vtq."_{q}.claim_quickly"({timeout}, {qty}, '{{NULL}}', '{{NULL}}', 1, {terms})"#)
-        }
+        Reader::QuickClaim => quick_claim("NULL, NULL"),
+        Reader::Prefetcher => quick_claim(&format!("{FREE_SLOTS}, {FREE_SLOTS}")),
         Reader::PgmqRead => format!("pgmq.read('{q}', {}, {qty})", VISIBILITY_TIMEOUT * 3600),
         Reader::PgmqPop => format!("pgmq.pop('{q}', {qty})"),
     }

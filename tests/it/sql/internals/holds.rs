@@ -157,7 +157,7 @@ async fn removed_subscription_is_absent_for_every_function() {
     assert_eq!(s.values::<String>("SELECT pattern FROM vtq.subscriptions()").await, ["order.paid"]);
     assert_eq!(s.value::<i32>("SELECT pgmq.send_topic('order.cancelled', '1')").await, 0);
     assert!(s.value::<bool>("SELECT vtq.subscribe('shop', 'order.*', 'ship')").await);
-    deploy(&s, "start wide, stop wide").await;
+    deploy(&s, "start wide, stop wide, start narrow").await;
     assert!(!s.value::<bool>("SELECT vtq.unsubscribe('shop', 'order.*', 'ship')").await);
 }
 

@@ -559,7 +559,7 @@ async fn batch_that_a_sender_ends_also_ends_the_step_of_its_dead_parent() {
         s.row("SELECT state, error FROM vtq.batch_status(1)").await,
         json!({"state": "succeeded", "error": null})
     );
-    assert_eq!(s.values::<String>("SELECT state FROM vtq.steps('q', 1)").await, ["done"]);
+    assert_eq!(s.values::<String>("SELECT state FROM vtq.steps('q', 1)").await, ["done"; 2]);
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use super::{Check, Verdict};
 impl Check<'_> {
     /// An undisturbed sweep removes every orphan of its queue.
     pub(super) fn sweep_orphans(&mut self) -> Verdict {
-        self.accept_cancelled_orphans(&[]);
+        self.accept_cancelled_orphans(&[])?;
         for orphan in self.before.queued(self.queue).filter(|m| self.before.is_orphan(m)) {
             ensure!(
                 self.changes.has_left_queue(orphan.id) || !self.is_alone || self.visibility.has_snapshot,
@@ -18,7 +18,7 @@ impl Check<'_> {
     }
 
     /// Accepts the cancellation of orphans. `delivered` lists messages that left for another reason.
-    pub(super) fn accept_cancelled_orphans(&mut self, delivered: &[Id]) {
+    pub(super) fn accept_cancelled_orphans(&mut self, delivered: &[Id]) -> Verdict {
         let changes = self.changes;
         let is_cancelled = |id: Id| {
             changes.has_left_queue(id)
@@ -32,9 +32,10 @@ impl Check<'_> {
             let Some(orphan) = cancelled
                 .find(|m| self.after.messages.contains_key(&m.id) && self.may_see(|w| w.is_orphan(m)))
             else {
-                return;
+                return Ok(());
             };
             let orphan = self.after.messages.remove(&orphan.id).unwrap();
+            self.keep_slot(&orphan)?;
             let saved = changes.saved.iter().find(|(key, exists)| key.1 == orphan.id && **exists);
             let operation = saved.map_or(0, |(key, _)| key.0);
             if saved.is_some() {

@@ -13,7 +13,7 @@ impl Check<'_> {
         let ids: Vec<Id> =
             self.rows.iter().map(|row| Id(self.queue, row["msg_id"].as_i64().unwrap())).collect();
         ensure!(ids.len() <= qty, "the read delivered too many messages");
-        self.accept_cancelled_orphans(&ids);
+        self.accept_cancelled_orphans(&ids)?;
         self.accept_sweeps(&ids)?;
         for (index, (id, row)) in ids.iter().zip(self.rows).enumerate() {
             let Some(message) = self.after.get_queued(*id).cloned() else {
@@ -38,8 +38,7 @@ impl Check<'_> {
             leased.observed.holds_key &= !leased.frees_key_at_start;
         }
         // The read may also sweep after it has claimed an orphan.
-        self.accept_cancelled_orphans(&[]);
-        Ok(())
+        self.accept_cancelled_orphans(&[])
     }
 
     /// A read ends with the first message that may have to wait for a slot, and that a crash would dead-letter or isolate.

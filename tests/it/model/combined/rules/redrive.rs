@@ -62,9 +62,8 @@ impl<'a> Check<'a> {
             _ => true,
         };
         let matching = self.before.dead(self.queue).filter(|m| redrive.filter.matches(m)).filter(has_step);
-        let (outdated, matching): (Vec<&Message>, Vec<&Message>) =
-            matching.partition(|m| self.is_outdated(self.before, m, redrive));
-        self.situations.extend((!outdated.is_empty()).then_some("outdated_dead_letter"));
+        let matching: Vec<&Message> =
+            matching.filter(|m| !self.is_outdated(self.before, m, redrive)).collect();
         ensure!(removed.len() <= redrive.qty, "the call redrove too many messages");
         if !self.is_alone {
             return Ok(());

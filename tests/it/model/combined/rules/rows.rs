@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::super::step::Call;
-use super::super::world::{Id, Message, Stage, State};
+use super::super::world::{Id, Message, Observed, Stage, State};
 use super::{Check, Verdict};
 
 impl Check<'_> {
@@ -22,8 +22,10 @@ impl Check<'_> {
                 continue;
             }
             ensure!(self.changes.archived.contains(&id), "{id} was lost");
-            let is_superseded = self.may_have_seen(|world| world.has_newer_copy(message))
-                || self.may_see(|world| world.has_newer_copy(message));
+            let observed = Observed { holds_key: false, ..message.observed };
+            let released = &Message { observed, ..message.clone() };
+            let is_superseded = self.may_have_seen(|world| world.has_newer_copy(released))
+                || self.may_see(|world| world.has_newer_copy(released));
             ensure!(is_superseded, "{id} was archived, but has no newer copy");
             let is_half_done = self.before.was_suspended(message.job) && message.observed.holds_key;
             ensure!(!is_half_done, "{id} was superseded although it had been suspended");
