@@ -41,7 +41,9 @@ fn connect_crate_exports_at_most_12_names() {
 fn connect_crate_owns_tls_and_does_not_depend_on_vtq() {
     let names = |manifest: &str| -> Vec<String> {
         let text = fs::read_to_string(manifest).unwrap();
-        text.lines().filter_map(|line| line.split(['.', ' ']).next()).map(String::from).collect()
+        // A feature can have the name of a dependency.
+        let lines = text.lines().filter(|line| !line.contains(r#" = ["vtq-connect/"#));
+        lines.filter_map(|line| line.split(['.', ' ']).next()).map(String::from).collect()
     };
     let (library, connect) = (names("Cargo.toml"), names("../vtq-connect/Cargo.toml"));
 
