@@ -34,7 +34,7 @@ async fn notices_are_posted_as_adaptive_cards_until_the_receiver_accepts_them() 
     let mut command = world.vtq(&["start", "--queues", "q: 1", "--once", "--exec", &script]);
     Worker::start(command.env("WEBHOOK", server.url())).ended().await;
 
-    let error: String = format!("attempts_exhausted: \"Zoë\"\n$(id) at db://ann:***@db {}", "é".repeat(600))
+    let error: String = format!("attempts_exhausted: \"Zoë\"\n$(id) at db://db {}", "é".repeat(600))
         .chars()
         .take(500)
         .collect();
