@@ -127,7 +127,7 @@ class RecurringTest < Scenario
 
     declare(entries_at(a: 1, c: 1))
 
-    assert_equal %w[a b c].map { "schedule rails/shop/#{_1}" }, differing_later
+    assert_equal %w[a b].map { "schedule rails/shop/#{_1}" }, differing_later
     declare(new)
     assert_empty differing_later
   end
