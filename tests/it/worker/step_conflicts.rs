@@ -1,5 +1,6 @@
 //! Handlers whose steps would give them a wrong answer: lists of children that change, and a sleep beside a wait.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -110,5 +111,25 @@ async fn sleep_beside_a_wait_is_rejected_by_a_worker_and_in_a_test() {
         assert!(in_test.message().starts_with(r#"step "deadline" sleeps while step "approved" waits"#));
         assert_eq!(error_class(&f, send(&f, &is_sleep_first).await).await.as_deref(), Some("InvalidStep"));
     }
+    worker.stop().await;
+}
+
+#[tokio::test]
+async fn rejected_sleep_does_not_take_its_branch() {
+    static BRANCH_CT: AtomicU32 = AtomicU32::new(0);
+    async fn ignore_results(_: bool, context: Context) -> Result<(), Failure> {
+        tokio::select! {
+            _ = context.wait::<Value>("approved", DAY) => {}
+            _ = context.sleep("deadline", DAY) => {}
+        }
+        BRANCH_CT.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+    let f = fixture().await;
+    let worker = f.start(typed(ignore_results), |builder| builder);
+
+    assert_eq!(error_class(&f, send(&f, &true).await).await.as_deref(), Some("InvalidStep"));
+
+    assert_eq!(BRANCH_CT.load(Ordering::SeqCst), 0);
     worker.stop().await;
 }

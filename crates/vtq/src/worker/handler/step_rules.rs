@@ -291,7 +291,12 @@ impl Context {
             }
         }
         let wait = Suspension { timeout: Some(timeout.as_secs_f64()), among, ..self.suspension(name, kind) };
-        let _pending = self.begin_wait(name, kind == "sleep").await?;
+        let pending = self.begin_wait(name, kind == "sleep").await;
+        if let (Err(_), Some(gate)) = (&pending, &self.gate) {
+            // `select!` would take the error for the end of this wait. The worker drops the handler, and reports it.
+            gate.block(turn, &wait).await;
+        }
+        let _pending = pending?;
         if self.end_wait(&wait) {
             return decode(name, &self.steps(|steps| steps.known[name].value.clone()));
         }
