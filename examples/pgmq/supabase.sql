@@ -29,8 +29,7 @@ AS $$ SELECT pgmq.delete($1, $2) $$;
 
 REVOKE ALL ON ALL FUNCTIONS IN SCHEMA pgmq_public FROM PUBLIC;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA pgmq_public TO anon, authenticated, service_role;
-GRANT USAGE ON SCHEMA pgmq_public, pgmq, vtq TO anon, authenticated, service_role;
-GRANT SELECT ON vtq._sleeper TO anon, authenticated, service_role;
+GRANT USAGE ON SCHEMA pgmq_public, pgmq TO anon, authenticated, service_role;
 
 -- What service_role may do with each queue that is made from now on. The others get it queue by queue, with policies:
 -- GRANT SELECT, INSERT, UPDATE, DELETE ON pgmq.q_orders TO authenticated;

@@ -218,6 +218,7 @@ BEGIN
             'CREATE TRIGGER wake AFTER INSERT ON vtq.%I FOR EACH STATEMENT EXECUTE FUNCTION vtq._wake()', queue
         );
     END IF;
+    PERFORM vtq._create_vt_check(queue);
     PERFORM vtq._create_functions(queue);
     PERFORM vtq._restore_role(previous_role);
     PERFORM vtq._call_pgmq_hook('_repair', queue);

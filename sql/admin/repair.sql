@@ -203,6 +203,7 @@ BEGIN
     PERFORM vtq._transfer_functions(name);
     -- These come last, because their locks block sends until the transaction ends.
     PERFORM vtq._drop_kindless_index(name);
+    PERFORM vtq._create_vt_check(name);
     PERFORM vtq._keep_index_partial(name);
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RAISE;

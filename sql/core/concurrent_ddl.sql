@@ -182,13 +182,12 @@ BEGIN
     END IF;
     FOR pass IN 1..3 LOOP
         -- A sequential scan proves nothing, so it counts as a difference.
-        SELECT doubt_cts || (
-            pg_stat_get_xact_numscans(relation) + sum(pg_stat_get_xact_tuples_returned(i.indexrelid) - pg_stat_get_xact_tuples_fetched(i.indexrelid))
-        )::bigint
+        SELECT doubt_cts || (pg_stat_get_xact_numscans(relation) + sum(vtq._dead_entries_read(i.indexrelid)))::bigint
         INTO doubt_cts
         FROM pg_catalog.pg_index AS i WHERE i.indrelid = relation;
         IF doubt_cts[pass] = doubt_cts[pass - 1] THEN
-            RETURN false;
+            -- Equal counts also prove nothing if the counters have missed the scan of pg_index above.
+            RETURN vtq._entries_read('pg_catalog.pg_index_indrelid_index') = 0;
         ELSIF pass < 3 THEN
             EXECUTE 'SELECT count(*) FROM ' || search USING argument;
         END IF;

@@ -179,7 +179,7 @@ $$;
 -- vtq._foreign_triggers: the triggers on these tables that vtq did not create, including foreign key triggers.
 --   tables   the tables
 --   returns  relation · name
--- The trigger that notifies PGMQ's clients belongs to vtq if the table's owner has installed its function.
+-- A trigger of the PGMQ layer belongs to vtq if the table's owner has installed its function.
 CREATE OR REPLACE FUNCTION vtq._foreign_triggers(tables regclass[])
 RETURNS TABLE (relation regclass, name name)
 LANGUAGE sql
@@ -191,9 +191,10 @@ AS $$
     JOIN pg_catalog.pg_class AS c ON c.oid = t.tgrelid
     JOIN pg_catalog.pg_proc AS p ON p.oid = t.tgfoid
     WHERE t.tgrelid = ANY ($1) AND t.tgfoid IS DISTINCT FROM to_regprocedure('vtq._wake()')
+        AND t.tgfoid IS DISTINCT FROM to_regprocedure('vtq._check_vt()')
         AND (
-            p.pronamespace = to_regnamespace('pgmq') AND p.proname = 'notify_queue_listeners' AND p.proowner = c.relowner
-                AND c.relname !~ '^_|_(dlq|attempts|archive)$'
+            p.pronamespace = to_regnamespace('pgmq') AND p.proname IN ('notify_queue_listeners', '_fill_added_columns')
+                AND p.proowner = c.relowner AND c.relname !~ '^_|_(dlq|attempts|archive)$'
         ) IS NOT TRUE
 $$;
 

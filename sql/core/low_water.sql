@@ -118,9 +118,9 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     line regclass := to_regclass(format('vtq.%I', '_' || queue || '_line'));
-    dead_ct bigint := pg_stat_get_xact_tuples_returned(line) - pg_stat_get_xact_tuples_fetched(line);
+    dead_ct bigint := vtq._dead_entries_read(line);
     by_time regclass := to_regclass(format('vtq.%I', '_' || queue || '_arrivals'));
-    dead_arrival_ct bigint := pg_stat_get_xact_tuples_returned(by_time) - pg_stat_get_xact_tuples_fetched(by_time);
+    dead_arrival_ct bigint := vtq._dead_entries_read(by_time);
     at timestamptz := clock_timestamp();
     first record;
 BEGIN
@@ -131,8 +131,8 @@ BEGIN
     END IF;
     first := vtq._first_messages(queue, priorities, NULL, at);
     PERFORM vtq._first_arrival(queue, NULL, at);
-    IF pg_stat_get_xact_tuples_returned(line) - pg_stat_get_xact_tuples_fetched(line) - dead_ct > vtq._tolerated_dead_rows()
-        OR pg_stat_get_xact_tuples_returned(by_time) - pg_stat_get_xact_tuples_fetched(by_time) - dead_arrival_ct > vtq._tolerated_dead_arrivals()
+    IF vtq._dead_entries_read(line) - dead_ct > vtq._tolerated_dead_rows()
+        OR vtq._dead_entries_read(by_time) - dead_arrival_ct > vtq._tolerated_dead_arrivals()
     THEN
         -- This mark skips nothing. It is inserted first, so that vtq._lower_low_water sees that the table is in use.
         INSERT INTO vtq._low_water (queue, checked_at, settled_at, pending_at, writers, first_msg_ids, created_at, floor_series)
@@ -197,9 +197,9 @@ BEGIN
     )
     SELECT min(r.settled_at) INTO old.settled_at FROM removed AS r;
     -- The old snapshot still exists if it keeps the first mark's row. Afterwards the mark stays for a while, until vacuum has run.
-    entry_ct := pg_stat_get_xact_tuples_returned('vtq._low_water_pk'::regclass);
+    entry_ct := vtq._entries_read('vtq._low_water_pk'::regclass);
     PERFORM w.settled_at FROM vtq._low_water AS w WHERE w.queue = queue AND w.checked_at = old.created_at;
-    IF pg_stat_get_xact_tuples_returned('vtq._low_water_pk'::regclass) > entry_ct THEN
+    IF vtq._entries_read('vtq._low_water_pk'::regclass) > entry_ct THEN
         new.expires_at := at + least(at - old.created_at, '5 min');
     END IF;
     -- A mark from the future shows that the clock was set back.

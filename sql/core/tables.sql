@@ -9,6 +9,7 @@
 -- if the first read did not make the row longer. No index may ever contain vt, read_ct, last_read_at or any other column
 -- that every read changes. These columns are adjacent because an update writes to the WAL everything between the first
 -- and the last changed byte.
+-- The payload is among the first columns, for SELECT *. Those after it grow in size, so that they add no padding.
 -- The table has no CHECK constraint: the server would load and prepare it again for every statement that writes, which
 -- is a quarter of the cost of sending one message. The functions validate their arguments instead.
 -- The predicate of the index _<queue>_line is always true. It keeps the planner from using that index for statements
@@ -23,18 +24,19 @@ BEGIN
     EXECUTE format($sql$
         CREATE %2$s TABLE vtq.%1$I (
             msg_id bigint GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME vtq.%6$I),
-            ready_at timestamptz NOT NULL DEFAULT statement_timestamp(),
             enqueued_at timestamptz NOT NULL DEFAULT statement_timestamp(),
+            ready_at timestamptz NOT NULL DEFAULT statement_timestamp(),
             priority smallint NOT NULL DEFAULT 0,
+            message jsonb NOT NULL,
+            is_suspect boolean NOT NULL DEFAULT false,
+            is_key_free boolean NOT NULL DEFAULT false,
             unstarted_ct smallint NOT NULL DEFAULT 0,
             refunded_ct integer NOT NULL DEFAULT 0,
             started_read_ct integer NOT NULL DEFAULT 0,
-            is_suspect boolean NOT NULL DEFAULT false,
-            is_key_free boolean NOT NULL DEFAULT false,
-            vt timestamptz NOT NULL DEFAULT statement_timestamp(),
-            last_read_at timestamptz,
             read_ct integer NOT NULL DEFAULT 0,
             holder integer,
+            last_read_at timestamptz,
+            vt timestamptz NOT NULL DEFAULT statement_timestamp(),
             expires_at timestamptz,
             max_attempts smallint,
             unique_key text,
@@ -49,7 +51,6 @@ BEGIN
             retry_until timestamptz,
             policy jsonb,
             headers jsonb,
-            message jsonb NOT NULL,
             batch_id bigint,
             is_awaited boolean,
             progress jsonb,
@@ -169,14 +170,16 @@ BEGIN
     EXECUTE format($sql$
         CREATE TABLE vtq.%1$I (
             msg_id bigint NOT NULL,
-            dead_lettered_at timestamptz NOT NULL,
             enqueued_at timestamptz NOT NULL,
-            last_read_at timestamptz,
-            expires_at timestamptz,
+            dead_lettered_at timestamptz NOT NULL,
+            message jsonb NOT NULL,
+            headers jsonb NOT NULL,
+            priority smallint NOT NULL,
             read_ct integer NOT NULL,
             refunded_ct integer NOT NULL,
+            last_read_at timestamptz,
+            expires_at timestamptz,
             max_attempts smallint,
-            priority smallint NOT NULL,
             unique_key text,
             unique_until text,
             unique_for interval,
@@ -184,8 +187,6 @@ BEGIN
             exclusive_key text,
             retry_until timestamptz,
             policy jsonb,
-            headers jsonb NOT NULL,
-            message jsonb NOT NULL,
             batch_id bigint,
             is_awaited boolean,
             unique_kind text,
@@ -374,16 +375,16 @@ BEGIN
     EXECUTE format($sql$
         CREATE TABLE vtq.%1$I (
             msg_id bigint NOT NULL,
-            archived_at timestamptz NOT NULL,
             enqueued_at timestamptz NOT NULL,
-            last_read_at timestamptz,
+            archived_at timestamptz NOT NULL,
+            message jsonb NOT NULL,
+            priority smallint NOT NULL,
             read_ct integer NOT NULL,
             refunded_ct integer NOT NULL,
-            priority smallint NOT NULL,
+            last_read_at timestamptz,
             unique_key text,
             group_key text,
             headers jsonb,
-            message jsonb NOT NULL,
             superseded_by bigint,
             worker text,
             unique_kind text,

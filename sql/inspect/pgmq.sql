@@ -90,3 +90,14 @@ BEGIN
     );
 END;
 $$;
+
+-- vtq._is_pgmq_copy: whether a trigger, an index or a constraint is a copy of one in schema pgmq. See sql/pgmq/copies.sql.
+--   object, catalog   as in obj_description
+CREATE OR REPLACE FUNCTION vtq._is_pgmq_copy(object oid, catalog name)
+RETURNS boolean
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT starts_with(obj_description($1, $2), 'Copy of: ') IS TRUE
+$$;

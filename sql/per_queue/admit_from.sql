@@ -24,7 +24,7 @@ DECLARE
     has_snapshot boolean := current_setting('transaction_isolation') IN ('repeatable read', 'serializable');
     by_time regclass := to_regclass('vtq."_QUEUE_arrivals"');
     -- How many dead rows this session had scanned in that index before this admission.
-    dead_ct bigint := pg_stat_get_xact_tuples_returned(by_time) - pg_stat_get_xact_tuples_fetched(by_time);
+    dead_ct bigint := vtq._dead_entries_read(by_time);
     setting record;
     candidates text[];
     candidate text;
@@ -65,7 +65,7 @@ BEGIN
     candidates := vtq."_QUEUE.due_lanes_from"(floor_at, floor_id, at);
     SELECT q.priorities, q.exclusive_limit, q.key_rate_limit IS NULL AND q.group_on_dead = 'continue' AS is_plain INTO setting
     FROM vtq._queue AS q WHERE q.queue = 'QUEUE';
-    IF pg_stat_get_xact_tuples_returned(by_time) - pg_stat_get_xact_tuples_fetched(by_time) - dead_ct > vtq._tolerated_dead_arrivals() THEN
+    IF vtq._dead_entries_read(by_time) - dead_ct > vtq._tolerated_dead_arrivals() THEN
         PERFORM vtq._create_low_water('QUEUE', setting.priorities);
     END IF;
 

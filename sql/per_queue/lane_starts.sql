@@ -35,11 +35,11 @@ BEGIN
         -- The search is repeated under the lane's lock before the floor moves.
         LOOP
             floor := vtq._lane_floor_of('QUEUE', series, each_lane);
-            entry_ct := pg_stat_get_xact_tuples_returned(by_lane);
+            entry_ct := vtq._entries_read(by_lane);
             SELECT vtq._lane_position(m) AS lane_place, m.msg_id INTO first FROM vtq."QUEUE" AS m
             WHERE m.lane = each_lane AND vtq._is_admitted_after(m, floor.after_place, floor.after_id)
             ORDER BY vtq._lane_position(m), m.msg_id LIMIT 1;
-            EXIT WHEN is_locked OR lock_ct = 0 OR pg_stat_get_xact_tuples_returned(by_lane) - entry_ct <= vtq._tolerated_dead_rows() / 100;
+            EXIT WHEN is_locked OR lock_ct = 0 OR vtq._entries_read(by_lane) - entry_ct <= vtq._tolerated_dead_rows() / 100;
             is_locked := pg_try_advisory_xact_lock(hashtextextended('vtq.lane.QUEUE.' || each_lane, 0));
             EXIT WHEN NOT is_locked;
         END LOOP;

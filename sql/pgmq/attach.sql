@@ -6,7 +6,7 @@
 
 -- pgmq._attach: creates a queue's missing objects in schema pgmq.
 --   queue_name   the name as given; the vtq queue exists
---   writes   pgmq.q_<queue>, which vtq.<queue> inherits from, with a rule for INSERT and a trigger for COPY
+--   writes   pgmq.q_<queue>, which vtq.<queue> inherits from: see pgmq._route_statements
 --            pgmq.a_<queue>, the archive
 --            pgmq.q_<queue>_msg_id_seq, a view of vtq's sequence: clients read last_value there
 --            functions: see pgmq._create_functions
@@ -56,25 +56,6 @@ BEGIN
     ) THEN
         EXECUTE format('ALTER TABLE %s INHERIT %s', live, parent);
     END IF;
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_rewrite AS r WHERE r.ev_class = parent::regclass) THEN
-        -- Without the subquery a client's expressions would be evaluated twice: for pgmq._admits, and for the row.
-        EXECUTE format(
-            $sql$
-                CREATE RULE send AS ON INSERT TO %1$s DO INSTEAD
-                INSERT INTO %2$s AS m (enqueued_at, ready_at, vt, read_ct, last_read_at, headers, message)
-                SELECT n.enqueued_at, n.vt, n.vt, n.read_ct, n.last_read_at, n.headers, n.message
-                FROM (
-                    SELECT NEW.msg_id, NEW.read_ct, NEW.enqueued_at, NEW.last_read_at,
-                        greatest(NEW.vt, statement_timestamp()) AS vt, NEW.message, NEW.headers
-                    OFFSET 0
-                ) AS n
-                WHERE pgmq._admits(
-                    %1$L::regclass, (n.msg_id, n.read_ct, n.enqueued_at, n.last_read_at, n.vt, n.message, n.headers)
-                )
-                RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers
-            $sql$, parent, live
-        );
-    END IF;
     IF to_regclass(ids) IS NULL THEN
         EXECUTE format(
             'CREATE VIEW %s AS SELECT s.last_value, s.log_cnt, s.is_called FROM vtq.%I AS s', ids, '_' || vtq_name || '_seq'
@@ -97,7 +78,12 @@ BEGIN
             $sql$, archive
         );
     END IF;
+    -- This is what pgmq.metrics reads.
+    IF NOT has_table_privilege('pg_monitor', ids, 'SELECT') THEN
+        EXECUTE format('GRANT SELECT (vt, enqueued_at) ON %s TO pg_monitor; GRANT SELECT ON %s TO pg_monitor', parent, ids);
+    END IF;
     PERFORM pgmq._create_functions(queue_name);
+    PERFORM pgmq._route_statements(vtq_name, parent::regclass);
     PERFORM vtq._restore_role(previous_role);
 END;
 $$;
@@ -123,7 +109,7 @@ BEGIN
     DELETE FROM vtq._subscription AS s WHERE s.queue = _detach.queue AND s.pgmq_name IS NOT NULL;
     DELETE FROM pgmq.notify_insert_throttle AS t WHERE lower(t.queue_name) = lower(pgmq_name);
     IF live IS NOT NULL THEN
-        EXECUTE format('DROP TRIGGER IF EXISTS pgmq_notify ON %s', live);
+        EXECUTE format('DROP TRIGGER IF EXISTS pgmq_notify ON %1$s; DROP TRIGGER IF EXISTS _added_columns ON %1$s', live);
         IF EXISTS (SELECT FROM pg_catalog.pg_inherits AS i WHERE i.inhrelid = live) THEN
             EXECUTE format('ALTER TABLE %s NO INHERIT pgmq.%I', live, pgmq.format_table_name(pgmq_name, 'q'));
         END IF;
@@ -139,7 +125,7 @@ BEGIN
 END;
 $$;
 
--- pgmq._repair: creates the missing objects of queues in schema pgmq, and rebuilds their functions.
+-- pgmq._repair: creates the missing objects of queues in schema pgmq, and rebuilds their functions and copies.
 --   queue    the queue's name in vtq; null: all PGMQ queues, which takes locks for each
 --   returns  a sentence for each queue that could not be repaired
 -- `vtq migrate` calls it for each queue when the layer has changed, and vtq.create_queue when it has recreated a table.
@@ -163,101 +149,88 @@ BEGIN
         WHEN OTHERS THEN
             RETURN NEXT format('queue "%s" could not be repaired for PGMQ clients: %s', name, SQLERRM);
         END;
+        -- The rows may violate a unique index, which must not undo the repair.
+        BEGIN
+            PERFORM pgmq._update_copies(pgmq._table(name));
+        EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+            RAISE;
+        WHEN OTHERS THEN
+            RETURN NEXT format('queue "%s" rejects the sends of PGMQ clients: %s', name, SQLERRM);
+        END;
     END LOOP;
 END;
 $$;
 
 -- pgmq._table: the table of a queue in schema pgmq.
 --   queue_name   the name as given
---   raises   42P01 with PostgreSQL's message, which clients compare
+--   raises   as pgmq._no_table
+-- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION pgmq._table(queue_name text)
 RETURNS regclass
+LANGUAGE sql
+AS $$
+    SELECT coalesce(
+        pg_catalog.to_regclass('pgmq.' || pg_catalog.quote_ident('q_' || pg_catalog.lower(queue_name))), pgmq._no_table(queue_name)
+    )
+$$;
+
+-- pgmq._no_table: raises 42P01 with PostgreSQL's message, which clients compare.
+CREATE OR REPLACE FUNCTION pgmq._no_table(queue_name text)
+RETURNS regclass
 LANGUAGE plpgsql
-STABLE
 SET search_path = pg_catalog
 AS $$
-DECLARE
-    relation regclass := to_regclass('pgmq.' || quote_ident('q_' || lower(queue_name)));
 BEGIN
-    IF relation IS NULL THEN
-        RAISE EXCEPTION 'relation "pgmq.q_%" does not exist', lower(queue_name)
-            USING ERRCODE = '42P01', HINT = format('Create the queue: SELECT pgmq.create(%L);', queue_name);
-    END IF;
-    RETURN relation;
+    RAISE EXCEPTION 'relation "pgmq.q_%" does not exist', lower(queue_name)
+        USING ERRCODE = '42P01', HINT = format('Create the queue: SELECT pgmq.create(%L);', queue_name);
 END;
 $$;
 
--- pgmq._is_bound: whether the caller has to go through a queue's table in schema pgmq.
+-- pgmq._is_bound: whether the caller has to go through a queue's table in schema pgmq, except for a send.
 --   relation   that table
--- It has to in two cases. Policies apply to the caller: they are on that table, and not on vtq's. Or the caller has
--- only the grants that PGMQ needs, and lacks those that every purpose of vtq.grant gives.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION pgmq._is_bound(relation regclass)
 RETURNS boolean
 LANGUAGE sql
 STABLE
 AS $$
+    SELECT pgmq._is_bound_for(relation, false)
+$$;
+
+-- pgmq._is_bound_for: the same for a send, or for any other call.
+-- The caller has to if policies apply to it, because they are on that table, and not on vtq's. It also has to if it has only the grants
+-- that PGMQ needs, or more privileges there than in schema vtq. Only the owner may truncate vtq._queue, and skips that comparison.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION pgmq._is_bound_for(relation regclass, is_send boolean)
+RETURNS boolean
+LANGUAGE sql
+STABLE
+AS $$
     SELECT CASE
         WHEN pg_catalog.row_security_active(relation) THEN true
-        WHEN pg_catalog.has_schema_privilege('vtq', 'USAGE') THEN NOT pg_catalog.has_table_privilege('vtq._queue', 'SELECT')
-        ELSE true
+        WHEN NOT pg_catalog.has_schema_privilege('vtq', 'USAGE') THEN true
+        WHEN pg_catalog.has_table_privilege('vtq._queue', 'TRUNCATE') THEN false
+        WHEN NOT pg_catalog.has_table_privilege('vtq._queue', 'SELECT') THEN true
+        WHEN pg_catalog.has_table_privilege(relation, 'INSERT, UPDATE, DELETE') THEN pgmq._has_more_on_parent(relation, is_send)
+        ELSE false
     END
 $$;
 
--- pgmq._admits: whether the caller may insert a row into a queue's table.
---   relation   the table in schema pgmq
---   added      the row
---   returns  true
---   raises   428C9 for a row with a msg_id; 42501 where a policy forbids it
--- The rule on the table inserts into vtq's table with the owner's privileges, to which no policy applies. So the caller's
--- policies are checked here.
-CREATE OR REPLACE FUNCTION pgmq._admits(relation regclass, added pgmq.message_record)
+-- pgmq._has_more_on_parent: whether the caller may write to a queue's table in schema pgmq what it may not write to vtq's.
+--   is_send   whether to compare INSERT, or else UPDATE and DELETE
+CREATE OR REPLACE FUNCTION pgmq._has_more_on_parent(parent regclass, is_send boolean)
 RETURNS boolean
 LANGUAGE plpgsql
 STABLE
 SET search_path = pg_catalog
 AS $$
 DECLARE
-    allowed text;
-    is_allowed boolean;
+    live CONSTANT regclass := pgmq._live_table(parent);
 BEGIN
-    IF added.msg_id IS NOT NULL THEN
-        RAISE EXCEPTION 'msg_id is generated when a message is sent: omit it from the INSERT' USING ERRCODE = '428C9';
+    IF is_send THEN
+        RETURN has_table_privilege(parent, 'INSERT') AND NOT has_any_column_privilege(live, 'INSERT');
     END IF;
-    IF NOT row_security_active(relation) THEN
-        RETURN true;
-    END IF;
-    SELECT format(
-        '(%s) AND (%s)', coalesce(string_agg(p.condition, ' OR ') FILTER (WHERE p.polpermissive), 'false'),
-        coalesce(string_agg(p.condition, ' AND ') FILTER (WHERE NOT p.polpermissive), 'true')
-    )
-    INTO allowed
-    FROM (
-        SELECT o.polpermissive, '(' || coalesce(pg_get_expr(coalesce(o.polwithcheck, o.polqual), o.polrelid), 'true') || ')' AS condition
-        FROM pg_catalog.pg_policy AS o
-        WHERE o.polrelid = relation AND o.polcmd IN ('a', '*')
-            AND EXISTS (SELECT FROM unnest(o.polroles) AS r (role) WHERE r.role = 0 OR pg_has_role(r.role, 'USAGE'))
-    ) AS p;
-    EXECUTE format(
-        'SELECT %s FROM (SELECT ($1).*) AS %I', allowed, (SELECT c.relname FROM pg_catalog.pg_class AS c WHERE c.oid = relation)
-    ) INTO is_allowed USING added;
-    IF is_allowed IS NOT TRUE THEN
-        RAISE EXCEPTION 'the policies of table % do not let role "%" send this message', relation, current_user
-            USING ERRCODE = '42501', HINT = 'A FOR INSERT or FOR ALL policy must allow it.';
-    END IF;
-    RETURN true;
-END;
-$$;
-
--- pgmq._refuse_copy: the trigger that rejects COPY into a queue's table in schema pgmq, because COPY bypasses rules.
---   raises   0A000
-CREATE OR REPLACE FUNCTION pgmq._refuse_copy()
-RETURNS trigger
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-AS $$
-BEGIN
-    RAISE EXCEPTION 'COPY into pgmq.% is not supported: the copied rows would not be delivered', TG_TABLE_NAME
-        USING ERRCODE = '0A000', HINT = 'Use pgmq.send_batch or INSERT.';
+    RETURN has_table_privilege(parent, 'UPDATE') AND NOT has_table_privilege(live, 'UPDATE')
+        OR has_table_privilege(parent, 'DELETE') AND NOT has_table_privilege(live, 'DELETE');
 END;
 $$;

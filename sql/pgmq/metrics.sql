@@ -12,16 +12,23 @@ SET search_path = pg_catalog
 AS $$
 DECLARE
     relation regclass := pgmq._table(queue_name);
+    messages text := relation;
+    ids text := format('pgmq.%I', pgmq.format_table_name(queue_name, 'q') || '_msg_id_seq');
     result pgmq.metrics_result;
 BEGIN
+    -- The grant read covers only the objects in schema vtq.
+    IF NOT (pgmq._is_bound(relation) OR has_column_privilege(relation, 'vt', 'SELECT') AND has_table_privilege(ids, 'SELECT')) THEN
+        messages := format('vtq.%I', pgmq._queue(queue_name));
+        ids := format('vtq.%I', '_' || pgmq._queue(queue_name) || '_seq');
+    END IF;
     EXECUTE format(
         $sql$
             SELECT $1, count(*), extract(epoch FROM $2 - max(m.enqueued_at))::integer,
                 extract(epoch FROM $2 - min(m.enqueued_at))::integer,
-                (SELECT CASE WHEN s.is_called THEN s.last_value ELSE 0 END FROM pgmq.%2$I AS s),
+                (SELECT CASE WHEN s.is_called THEN s.last_value ELSE 0 END FROM %2$s AS s),
                 $2, count(*) FILTER (WHERE m.vt <= $2), NULL::bigint
             FROM %1$s AS m
-        $sql$, relation, pgmq.format_table_name(queue_name, 'q') || '_msg_id_seq'
+        $sql$, messages, ids
     ) INTO result USING queue_name, clock_timestamp();
     -- A due message with a key has no vt until a read admits it. A caller that is limited to pgmq's table cannot admit it.
     IF NOT pgmq._is_bound(relation) AND result.queue_visible_length < result.queue_length THEN

@@ -4,6 +4,7 @@
 --   throttle_interval_ms   the minimum interval between notifications; 0: one for each transaction
 --   writes   pgmq.notify_insert_throttle; the trigger pgmq_notify on vtq.<queue>
 --   raises   P0001
+-- Clients call it at each start, so a repeated call does not lock the queue.
 CREATE OR REPLACE FUNCTION pgmq.enable_notify_insert(queue_name text, throttle_interval_ms integer DEFAULT 250)
 RETURNS void
 LANGUAGE plpgsql
@@ -11,6 +12,15 @@ SET search_path = pg_catalog
 AS $$
 BEGIN
     PERFORM pgmq._check_known(queue_name), pgmq._check_throttle(throttle_interval_ms);
+    IF EXISTS (
+        SELECT FROM pg_catalog.pg_trigger AS t
+        WHERE t.tgrelid = pgmq._live_table(pgmq._table(queue_name)) AND t.tgname = 'pgmq_notify' AND t.tgenabled <> 'D'
+    ) AND EXISTS (SELECT FROM pgmq.notify_insert_throttle AS t WHERE t.queue_name = enable_notify_insert.queue_name) THEN
+        -- A sender's open transaction may have locked the row, so an equal interval is not written.
+        UPDATE pgmq.notify_insert_throttle AS t SET throttle_interval_ms = enable_notify_insert.throttle_interval_ms
+        WHERE t.queue_name = enable_notify_insert.queue_name AND t.throttle_interval_ms <> enable_notify_insert.throttle_interval_ms;
+        RETURN;
+    END IF;
     PERFORM pgmq.disable_notify_insert(queue_name);
     INSERT INTO pgmq.notify_insert_throttle (queue_name, throttle_interval_ms)
     VALUES (enable_notify_insert.queue_name, enable_notify_insert.throttle_interval_ms);
@@ -111,7 +121,8 @@ BEGIN
         END IF;
     END IF;
     IF is_due THEN
-        PERFORM pg_notify('pgmq.q_' || lower(pgmq_name) || '.INSERT', '');
+        -- PGMQ has used both spellings. PostgreSQL merges the notifications if they are the same.
+        PERFORM pg_notify('pgmq.q_' || lower(pgmq_name) || '.INSERT', ''), pg_notify('pgmq.q_' || pgmq_name || '.INSERT', '');
     END IF;
     RETURN NULL;
 END;

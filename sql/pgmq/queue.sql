@@ -5,7 +5,7 @@
 --   queue_name   up to 47 bytes; case-insensitive, but listed as given
 --   writes   pgmq.meta; as pgmq._attach and vtq.create_queue
 --   raises   P0001
--- It does nothing if the queue exists.
+-- If the queue exists, its owner's call only applies what was added to its table.
 CREATE OR REPLACE FUNCTION pgmq.create(queue_name text)
 RETURNS void
 LANGUAGE plpgsql
@@ -223,6 +223,10 @@ BEGIN
     PERFORM pgmq.acquire_queue_lock(queue_name);
     -- A queue that PGMQ itself was creating while `vtq import pgmq` ended is listed in pgmq.meta, but has no table.
     IF pgmq._is_listed(queue_name) AND to_regclass(format('pgmq.%I', pgmq.format_table_name(queue_name, 'q'))) IS NOT NULL THEN
+        PERFORM pgmq._route_statements(vtq_name, c.oid::regclass), pgmq._update_copies(c.oid::regclass)
+        FROM pgmq._table(queue_name) AS t (parent)
+        JOIN pg_catalog.pg_class AS c ON c.oid = t.parent
+        WHERE pg_has_role(c.relowner, 'USAGE') AND pgmq._live_table(t.parent) IS NOT NULL;
         RETURN;
     END IF;
     PERFORM pgmq._create_vtq_queue(queue_name, is_unlogged);

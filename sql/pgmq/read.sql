@@ -79,7 +79,8 @@ BEGIN
     relation := pgmq._table(queue_name);
     RETURN QUERY EXECUTE format(
         'SELECT m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers'
-        ' FROM %s AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id', relation
+        ' FROM %s AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id',
+        CASE WHEN pgmq._is_bound(relation) THEN relation::text ELSE format('vtq.%I', pgmq._queue(queue_name)) END
     ) USING ids;
     PERFORM pgmq._remove(relation, queue_name, ids, 'remove');
     IF NOT pgmq._is_recorded(queue_name) THEN

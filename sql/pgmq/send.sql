@@ -174,12 +174,13 @@ DECLARE
     relation regclass := pgmq._table(queue_name);
     id bigint;
 BEGIN
-    IF pgmq._is_bound(relation) THEN
+    IF pgmq._is_bound_for(relation, true) THEN
         RETURN (SELECT b FROM pgmq._send_bound(relation, queue_name, ARRAY[msg], ARRAY[headers], delay, visible_at) AS b);
     ELSIF msg IS NULL THEN
+        PERFORM pgmq._check_copies(queue_name);
         RETURN (SELECT n FROM pgmq._send_nullable(queue_name, ARRAY[msg], ARRAY[headers], delay, visible_at) AS n);
     END IF;
-    EXECUTE 'SELECT ' || vtq._per_queue_function(pgmq._queue(queue_name), 'send') || '($1, $2, $3, $4, NULL, NULL, NULL, NULL)'
+    EXECUTE 'SELECT ' || pgmq._per_queue_function(pgmq._queue(queue_name), 'send') || '($1, $2, $3, $4)'
     INTO id USING msg, nullif(headers, 'null'), delay, visible_at;
     RETURN id;
 END;
@@ -201,10 +202,12 @@ DECLARE
     relation regclass := pgmq._table(queue_name);
 BEGIN
     PERFORM pgmq._check_batch(msgs, headers);
-    IF pgmq._is_bound(relation) THEN
+    IF pgmq._is_bound_for(relation, true) THEN
         RETURN QUERY SELECT * FROM pgmq._send_bound(relation, queue_name, msgs, headers, delay, visible_at);
         RETURN;
-    ELSIF num_nulls(VARIADIC msgs) > 0 THEN
+    END IF;
+    PERFORM pgmq._check_copies(queue_name);
+    IF num_nulls(VARIADIC msgs) > 0 THEN
         RETURN QUERY SELECT * FROM pgmq._send_nullable(queue_name, msgs, headers, delay, visible_at);
         RETURN;
     END IF;

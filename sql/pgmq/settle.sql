@@ -226,6 +226,7 @@ AS $$
 DECLARE
     relation regclass := pgmq._table(queue_name);
 BEGIN
+    until := pgmq._finite(until);
     IF pgmq._is_bound(relation) THEN
         RETURN QUERY EXECUTE format(
             'UPDATE %s AS m SET vt = $2 WHERE m.msg_id = ANY ($1)'

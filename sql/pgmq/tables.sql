@@ -50,6 +50,10 @@ CREATE TABLE IF NOT EXISTS pgmq.meta (
 COMMENT ON TABLE pgmq.meta IS 'The queues that are available to PGMQ clients, under the names that the clients gave.';
 COMMENT ON COLUMN pgmq.meta.is_partitioned IS 'The queue was requested as partitioned. Its tables are the same as for any other queue.';
 
+-- It has only names, which the system catalogs show too.
+GRANT SELECT ON pgmq.meta TO PUBLIC;
+GRANT USAGE ON SCHEMA pgmq TO pg_monitor;
+
 -- pgmq.notify_insert_throttle: the queues that have notifications enabled, with their throttle intervals.
 CREATE TABLE IF NOT EXISTS pgmq.notify_insert_throttle (
     queue_name varchar NOT NULL,

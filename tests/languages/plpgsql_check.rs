@@ -26,7 +26,8 @@ async fn per_queue_files_run_unchanged_in_psql_and_have_no_errors() {
         SELECT vtq._create_live('QUEUE', false), vtq._create_dlq('QUEUE'), vtq._create_attempts('QUEUE'),
             vtq._create_archive('QUEUE'), vtq._create_front('QUEUE');
         SELECT pgmq.create('q');
-        CREATE TABLE pgmq."a_QUEUE" (LIKE pgmq.a_q)"#;
+        CREATE TABLE pgmq."a_QUEUE" (LIKE pgmq.a_q);
+        CREATE TABLE pgmq."q_QUEUE" (LIKE pgmq.q_q)"#;
     client.batch_execute(tables).await.unwrap();
     let files = per_queue_files();
 
@@ -69,17 +70,27 @@ async fn shared_functions_have_no_errors() {
         function_names(&root.join("sql"), &fs::read_to_string(root.join(".ci/sql-unchecked")).unwrap());
     let db = TestDb::new().await;
     let client = db.client().await;
-    client.batch_execute(&format!("{}; CREATE EXTENSION plpgsql_check", Vtq::pgmq_sql())).await.unwrap();
+    client
+        .batch_execute(&format!(
+            "{}; CREATE EXTENSION plpgsql_check; SELECT pgmq.create('q')",
+            Vtq::pgmq_sql()
+        ))
+        .await
+        .unwrap();
 
     // 55000: the checker cannot know the fields of a record that is an argument, or the result of dynamic SQL.
     // The schema vtq_citus exists only on Citus.
     let errors = "
         SELECT ARRAY(
             SELECT format('%s, line %s: %s', p.proname, c.lineno, c.message)
-            FROM plpgsql_check_function_tb(p.oid, fatal_errors => false) AS c
+            FROM plpgsql_check_function_tb(
+                p.oid, coalesce(t.relation, 0), fatal_errors => false, oldtable => t.old_rows, newtable => t.new_rows
+            ) AS c
             WHERE c.level = 'error' AND c.sqlstate <> '55000' AND c.message !~ 'vtq_citus'
         )
         FROM pg_proc AS p JOIN pg_language AS l ON l.oid = p.prolang
+        LEFT JOIN (VALUES ('vtq.q'::regclass, 'old_rows'::name, 'new_rows'::name)) AS t (relation, old_rows, new_rows)
+            ON p.prorettype = 'trigger'::regtype
         WHERE l.lanname = 'plpgsql' AND format('%s.%s', p.pronamespace::regnamespace, p.proname) = ANY ($1)";
     let checked = client.query(errors, &[&names]).await.unwrap();
 

@@ -13,6 +13,7 @@
 -- Finding table.unlogged: A table has been made unlogged, so a crash empties it.
 -- Finding table.wrong_owner: A table has an unexpected owner.
 -- Finding table.foreign_index: A table has an index that vtq did not create.
+-- Finding table.unused_index: An index on the queue's table in schema `pgmq` has no effect.
 -- Finding function.altered: A function of the queue has been altered.
 -- Finding table.missing: A table is missing.
 -- Finding table.moved: A table has been moved to another schema.
@@ -67,11 +68,14 @@ AS $$
         FROM ours AS o
         JOIN pg_catalog.pg_trigger AS t ON t.tgrelid = o.oid
         WHERE NOT t.tgisinternal AND t.tgenabled <> 'D' AND t.tgfoid IS DISTINCT FROM to_regproc('vtq._wake')
+            AND t.tgfoid IS DISTINCT FROM to_regproc('vtq._check_vt')
             AND t.tgfoid IS DISTINCT FROM to_regproc('vtq._replace_migration_record')
-            -- The trigger that notifies PGMQ's clients is vtq's own, too.
+            AND NOT vtq._is_pgmq_copy(t.oid, 'pg_trigger')
+            -- The triggers of the PGMQ layer are vtq's own, too.
             AND NOT EXISTS (
                 SELECT FROM pg_catalog.pg_proc AS p
-                WHERE p.oid = t.tgfoid AND p.pronamespace = to_regnamespace('pgmq') AND p.proname = 'notify_queue_listeners'
+                WHERE p.oid = t.tgfoid AND p.pronamespace = to_regnamespace('pgmq')
+                    AND p.proname IN ('notify_queue_listeners', '_fill_added_columns')
             )
     ),
     no_wake_trigger AS (
@@ -92,7 +96,7 @@ AS $$
         FROM ours AS o
         JOIN pg_catalog.pg_constraint AS k ON k.conrelid = o.oid
         WHERE k.contype IN ('c', 'f', 'u', 'x') AND k.conname <> ALL ('{outcome_known,refund_within_deliveries,max_attempts_positive}')
-            AND o.queue IS NOT NULL
+            AND o.queue IS NOT NULL AND k.conislocal AND NOT vtq._is_pgmq_copy(k.oid, 'pg_constraint')
     ),
     referenced AS (
         SELECT 5, 'error', o.name,
@@ -190,10 +194,22 @@ AS $$
             format('DROP INDEX %s;', x.indexrelid::regclass)
         FROM ours AS o
         JOIN pg_catalog.pg_index AS x ON x.indrelid = o.oid
-        WHERE o.part = '' AND EXISTS (
+        WHERE o.part = '' AND NOT vtq._is_pgmq_copy(x.indexrelid, 'pg_class') AND EXISTS (
             SELECT FROM pg_catalog.pg_attribute AS a
             WHERE a.attrelid = o.oid AND a.attnum = ANY (x.indkey) AND a.attname = ANY ('{vt,read_ct,last_read_at,holder,started_read_ct}')
         )
+    ),
+    -- An index on a column that every read updates would slow the queue down, and the layer's own index needs no copy.
+    unused_index AS (
+        SELECT 15, 'note', o.name,
+            format('index %s has no effect, because this table stores the rows of %s', x.indexrelid::regclass, h.inhparent::regclass),
+            replace(pg_get_indexdef(x.indexrelid), format(' ON %s ', h.inhparent::regclass), format(' ON %s ', o.name)) || ';'
+        FROM ours AS o
+        JOIN pg_catalog.pg_inherits AS h ON h.inhrelid = o.oid
+        JOIN pg_catalog.pg_index AS x ON x.indrelid = h.inhparent AND NOT x.indisunique AND NOT x.indisexclusion
+        JOIN pg_catalog.pg_class AS c ON c.oid = x.indexrelid
+        WHERE o.part = '' AND c.relname !~ '_fifo_idx$' AND to_regclass(format('vtq.%I', c.relname)) IS NULL
+            AND pg_get_indexdef(x.indexrelid) !~ ' USING .*\m(vt|read_ct|last_read_at)\M'
     ),
     altered_function AS (
         SELECT 14, 'error', p.oid::regprocedure::text,
@@ -220,6 +236,7 @@ AS $$
         UNION ALL SELECT 'table.wrong_owner', * FROM wrong_owner
         UNION ALL SELECT 'table.foreign_index', * FROM indexed
         UNION ALL SELECT 'function.altered', * FROM altered_function
+        UNION ALL SELECT 'table.unused_index', * FROM unused_index
     ) AS f
     ORDER BY f.position, f.name
     LIMIT 50

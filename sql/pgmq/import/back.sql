@@ -50,6 +50,7 @@ BEGIN
         $sql$, archive_name, vtq_name || '_archive'
     );
     EXECUTE format('TRUNCATE %s', old);
+    PERFORM pg_temp._move_additions(format('pgmq_of_vtq.%I', live_name), old);
     -- The table's triggers are disabled for the copy, because these messages are not new.
     triggers := ARRAY(
         SELECT t.tgname FROM pg_catalog.pg_trigger AS t WHERE t.tgrelid = old AND NOT t.tgisinternal AND t.tgenabled = 'O'

@@ -186,7 +186,8 @@ BEGIN
     PERFORM pg_temp._copy_rights(
         pg_get_serial_sequence(old::text, 'msg_id'), format('pgmq.%I', pgmq.format_table_name(pgmq_name, 'q') || '_msg_id_seq')
     );
-    PERFORM pg_temp._copy_triggers(old, format('vtq.%I', vtq_name));
+    PERFORM pg_temp._move_additions(old, pgmq._table(pgmq_name));
+    PERFORM pgmq._update_copies(pgmq._table(pgmq_name));
     IF pg_temp._is_prepared(vtq_name) THEN
         PERFORM vtq.resume(vtq_name);
     END IF;

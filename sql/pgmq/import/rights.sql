@@ -1,8 +1,7 @@
--- Copies the access control of a PGMQ installation to vtq's tables: grants, policies and default privileges. Triggers on the
--- old tables are copied too.
+-- Copies the access control of a PGMQ installation to vtq's tables: grants, policies and default privileges.
 
 -- pg_temp._copy_schema_rights: copies the privileges on schema pgmq_before_vtq to schema pgmq.
--- A role with USAGE on schema pgmq also needs two grants in schema vtq: see docs/internals/pgmq.md.
+-- A role with USAGE on schema pgmq also gets to see which workers sleep, so that its sends notify only then.
 CREATE OR REPLACE FUNCTION pg_temp._copy_schema_rights()
 RETURNS void
 LANGUAGE plpgsql
@@ -36,7 +35,7 @@ BEGIN
             USING ERRCODE = 'VT005', HINT = 'Restrict it with grants, and run: ALTER TABLE pgmq.topic_bindings DISABLE ROW LEVEL SECURITY;';
     END IF;
     PERFORM pg_temp._copy_rights(old.relation, format('pgmq.%I', t.name))
-    FROM unnest('{meta,topic_bindings,notify_insert_throttle}'::text[]) AS t (name)
+    FROM unnest(pg_temp._shared_tables()) AS t (name)
     CROSS JOIN LATERAL to_regclass(format('pgmq_before_vtq.%I', t.name)) AS old (relation)
     WHERE old.relation IS NOT NULL;
 END;
@@ -59,6 +58,13 @@ BEGIN
         CROSS JOIN LATERAL pg_temp._role(g.grantee) AS r (role)
         WHERE c.oid = old AND g.grantee <> (SELECT n.relowner FROM pg_catalog.pg_class AS n WHERE n.oid = new)
             AND (c.relkind <> 'S' OR g.privilege_type = 'SELECT')
+        UNION ALL
+        SELECT format('GRANT %s (%I) ON %s TO %s', g.privilege_type, a.attname, new, r.role)
+            || CASE WHEN g.is_grantable THEN ' WITH GRANT OPTION' ELSE '' END
+        FROM pg_catalog.pg_attribute AS a
+        CROSS JOIN LATERAL aclexplode(a.attacl) AS g
+        CROSS JOIN LATERAL pg_temp._role(g.grantee) AS r (role)
+        WHERE a.attrelid = old AND NOT a.attisdropped
         UNION ALL
         SELECT format('ALTER TABLE %s %s ROW LEVEL SECURITY', new, s.word)
         FROM pg_catalog.pg_class AS c
@@ -87,25 +93,4 @@ STABLE
 SET search_path = pg_catalog
 AS $$
     SELECT CASE WHEN $1 = 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid($1)) END
-$$;
-
--- pg_temp._copy_triggers: copies an application's triggers from PGMQ's table of a queue to vtq's.
--- PGMQ's own triggers, which call functions of its schema, are left out: vtq's schema pgmq has its own in their place.
-CREATE OR REPLACE FUNCTION pg_temp._copy_triggers(old regclass, new regclass)
-RETURNS void
-LANGUAGE plpgsql
-SET search_path = pg_catalog
-AS $$
-DECLARE
-    statement text;
-BEGIN
-    FOR statement IN
-        SELECT replace(pg_get_triggerdef(t.oid), format(' ON %s ', old), format(' ON %s ', new))
-        FROM pg_catalog.pg_trigger AS t
-        JOIN pg_catalog.pg_proc AS p ON p.oid = t.tgfoid
-        WHERE t.tgrelid = old AND NOT t.tgisinternal AND p.pronamespace <> 'pgmq_before_vtq'::regnamespace
-    LOOP
-        EXECUTE statement;
-    END LOOP;
-END;
 $$;

@@ -93,6 +93,33 @@ BEGIN
 END;
 $$;
 
+-- pg_temp._drop_extension: drops the extension pgmq, and keeps its objects.
+-- A dump would otherwise create the extension in the schema that it has left, which fails.
+CREATE OR REPLACE FUNCTION pg_temp._drop_extension()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET client_min_messages = warning
+AS $$
+DECLARE
+    member text;
+BEGIN
+    -- From PostgreSQL 17, an object takes its row type and its array type with it. So the list is read again each time.
+    LOOP
+        SELECT i.type || ' ' || i.identity INTO member
+        FROM pg_catalog.pg_extension AS e
+        JOIN pg_catalog.pg_depend AS d ON d.refclassid = 'pg_extension'::regclass AND d.refobjid = e.oid AND d.deptype = 'e'
+        CROSS JOIN LATERAL pg_identify_object(d.classid, d.objid, 0) AS i
+        WHERE e.extname = 'pgmq'
+        ORDER BY i.type = 'type', i.identity LIKE '%[]'
+        LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        EXECUTE 'ALTER EXTENSION pgmq DROP ' || member;
+    END LOOP;
+    DROP EXTENSION IF EXISTS pgmq;
+END;
+$$;
+
 -- pg_temp._left_behind: the objects that still depend on the old schema, and would be dropped with it.
 --   returns  a sentence for each
 CREATE OR REPLACE FUNCTION pg_temp._left_behind()
@@ -113,6 +140,8 @@ AS $$
         JOIN pg_catalog.pg_depend AS d ON d.refclassid = o.class AND d.refobjid = o.oid AND d.deptype = 'n'
         LEFT JOIN pg_catalog.pg_rewrite AS r ON d.classid = 'pg_rewrite'::regclass AND r.oid = d.objid
         WHERE d.classid IN ('pg_rewrite'::regclass, 'pg_proc'::regclass, 'pg_class'::regclass)
+            -- pg_temp._review has named the views of a queue's table.
+            AND NOT EXISTS (SELECT FROM pg_catalog.pg_class AS c WHERE r.oid IS NOT NULL AND c.oid = o.oid AND c.relname ~ '^q_' AND c.relkind <> 'S')
     )
     SELECT DISTINCT format('%s still refers to the schema pgmq_before_vtq: recreate it', i.type || ' ' || i.identity)
     FROM users AS u

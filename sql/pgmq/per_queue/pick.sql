@@ -51,7 +51,7 @@ BEGIN
         FROM vtq._low_water_start('QUEUE', setting.priorities) AS s;
         started := clock_timestamp();
     END IF;
-    dead_ct := pg_stat_get_xact_tuples_returned(line) - pg_stat_get_xact_tuples_fetched(line);
+    dead_ct := vtq._dead_entries_read(line);
     FOR i IN 1..cardinality(setting.priorities) LOOP
         ids := ids || ARRAY(
             SELECT m.msg_id
@@ -68,7 +68,7 @@ BEGIN
     IF setting.is_limited THEN
         PERFORM vtq._use_quota('QUEUE', ids, quota.leased_ids, quota.searched_at, quota.options_version, started);
     END IF;
-    IF pg_stat_get_xact_tuples_returned(line) - pg_stat_get_xact_tuples_fetched(line) - dead_ct > vtq._tolerated_dead_rows() THEN
+    IF vtq._dead_entries_read(line) - dead_ct > vtq._tolerated_dead_rows() THEN
         PERFORM vtq._create_low_water('QUEUE', setting.priorities);
     END IF;
     RETURN ids;

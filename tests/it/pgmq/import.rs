@@ -108,16 +108,14 @@ async fn objects_of_the_extension_survive_its_removal() {
     )
     .await;
 
-    let members = "SELECT count(*) FROM pg_depend WHERE refobjid = 16000 AND deptype = 'e'";
-    let before: i64 = s.value(members).await;
-    import(&s).await;
-    undo(&s).await;
-    assert_eq!(s.value::<i64>(members).await, before);
-    import(&s).await;
-    // Clients that ask for it find it there, until the old schema goes.
-    s.run("CREATE EXTENSION IF NOT EXISTS pgmq; DROP SCHEMA pgmq_before_vtq CASCADE").await;
-
+    let report = import(&s).await;
+    assert!(report.remarks[0].starts_with("the extension pgmq is dropped"), "{report:?}");
     assert_eq!(s.count("pg_extension WHERE extname = 'pgmq'").await, 0);
+    undo(&s).await;
+    assert_eq!(s.value::<i64>("SELECT msg_id FROM public.next()").await, 2);
+    import(&s).await;
+    s.run("DROP SCHEMA pgmq_before_vtq CASCADE").await;
+
     assert_eq!(s.count("pgmq.a_q").await, 1);
     assert_eq!(s.value::<i64>("SELECT msg_id FROM public.next()").await, 2);
 }
@@ -323,4 +321,93 @@ async fn undo_is_rejected_while_there_are_dead_letters() {
     s.run("SELECT vtq.redrive('q', 1)").await;
     undo(&s).await;
     assert_eq!(s.count("pgmq.q_q").await, 1);
+}
+
+#[tokio::test]
+async fn additions_are_listed_and_kept_through_import_and_undo() {
+    let s = with_pgmq().await;
+    s.run(
+        "CREATE TABLE pgmq.heard (id serial, what text);
+        CREATE TYPE pgmq.shop AS ENUM ('north');
+        CREATE FUNCTION pgmq.is_open(pgmq.shop) RETURNS boolean LANGUAGE sql AS 'SELECT true';
+        CREATE FUNCTION pgmq.hear() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO pgmq.heard (what) VALUES (TG_NAME); RETURN NULL; END';
+        SELECT pgmq.send('q', '1');
+        CREATE TRIGGER active AFTER INSERT ON pgmq.q_q FOR EACH ROW EXECUTE FUNCTION pgmq.hear();
+        CREATE TRIGGER retired AFTER INSERT ON pgmq.q_q FOR EACH ROW EXECUTE FUNCTION pgmq.hear();
+        ALTER TABLE pgmq.q_q DISABLE TRIGGER retired, ADD CONSTRAINT positive CHECK (message > '0');
+        CREATE UNIQUE INDEX once ON pgmq.q_q (message);
+        GRANT UPDATE (headers) ON pgmq.q_q TO pg_monitor",
+    )
+    .await;
+    let check = async |next: i64| {
+        s.run(&format!("TRUNCATE pgmq.heard; SELECT pgmq.send('q', '{next}')")).await;
+        assert_eq!(s.values::<String>("SELECT what FROM pgmq.heard").await, ["active"]);
+        assert_eq!(s.code("SELECT pgmq.send('q', '1')").await, "23505");
+        assert_eq!(s.code("SELECT pgmq.send('q', '0')").await, "23514");
+        assert!(s.value::<bool>("SELECT pgmq.is_open('north')").await);
+        assert!(
+            s.value::<bool>("SELECT has_column_privilege('pg_monitor', 'pgmq.q_q', 'headers', 'UPDATE')")
+                .await
+        );
+    };
+    let listed = Vtq::connect(s.url()).await.unwrap().review_pgmq_import().await.unwrap();
+
+    assert_eq!(import(&s).await.remarks, listed);
+    assert_eq!(listed.len(), 8, "{listed:#?}");
+    assert_eq!(s.count("pgmq.heard").await, 0);
+    check(2).await;
+    s.run("CREATE TABLE pgmq.later (); ALTER TABLE pgmq.q_q ADD CONSTRAINT small CHECK (message < '9')")
+        .await;
+    undo(&s).await;
+    check(3).await;
+    assert_eq!(s.count("pgmq.later").await, 0);
+    assert_eq!(s.code("SELECT pgmq.send('q', '9')").await, "23514");
+    import(&s).await;
+    s.run("DROP SCHEMA pgmq_before_vtq CASCADE").await;
+    check(4).await;
+}
+
+#[tokio::test]
+async fn import_changes_nothing_and_names_all_that_it_cannot_keep() {
+    let s = with_pgmq().await;
+    s.run(
+        "ALTER TABLE pgmq.q_q ADD shop text, ALTER headers SET DEFAULT '{}';
+        CREATE TABLE notes (id bigint CONSTRAINT of_message REFERENCES pgmq.q_q);
+        CREATE RULE kept AS ON DELETE TO pgmq.q_q DO INSTEAD NOTHING;
+        CREATE PUBLICATION feed FOR TABLE pgmq.q_q",
+    )
+    .await;
+
+    let error = Vtq::connect(s.url()).await.unwrap().import_pgmq(PATIENCE, |_| ()).await.unwrap_err();
+
+    assert_eq!(error.kind(), ErrorKind::Refused);
+    for item in
+        ["column shop", "changed column headers", "foreign key of_message", "rule kept", "publication feed"]
+    {
+        assert!(error.to_string().contains(item), "{error}");
+    }
+    assert_eq!(s.count("vtq._queue").await, 0);
+}
+
+#[tokio::test]
+async fn undo_keeps_an_index_that_an_earlier_release_has_left_on_the_old_table() {
+    let s = with_pgmq().await;
+    import(&s).await;
+    s.run("CREATE UNIQUE INDEX once ON pgmq_before_vtq.q_q (message); SELECT pgmq.send('q', '1')").await;
+
+    undo(&s).await;
+
+    assert_eq!(s.code("SELECT pgmq.send('q', '1')").await, "23505");
+}
+
+#[tokio::test]
+async fn undo_does_not_drop_an_added_column() {
+    let s = with_pgmq().await;
+    import(&s).await;
+    s.run("ALTER TABLE pgmq.q_q ADD shop text").await;
+
+    let error = Vtq::connect(s.url()).await.unwrap().undo_import_pgmq(PATIENCE, |_| ()).await.unwrap_err();
+
+    assert!(error.to_string().contains("the undo cannot keep column shop of pgmq.q_q"), "{error}");
 }

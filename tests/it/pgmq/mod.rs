@@ -1,5 +1,6 @@
 //! What PGMQ's clients find in schema `pgmq`, and that it is the same queue.
 
+mod additions;
 mod bindings;
 mod both_sides;
 mod errors;
@@ -12,6 +13,7 @@ mod publication;
 mod reading;
 mod removal;
 mod sending;
+mod statements;
 mod supabase;
 mod tables;
 mod topics;

@@ -10,7 +10,7 @@ async fn policies_apply_to_readers_and_senders() {
     let name = app.name();
     send(&s, 2).await;
     s.run(&format!(
-        "GRANT USAGE ON SCHEMA pgmq, vtq TO {name}; GRANT SELECT ON vtq._sleeper TO {name};
+        "GRANT USAGE ON SCHEMA pgmq TO {name};
         GRANT SELECT, INSERT, UPDATE, DELETE ON pgmq.q_q TO {name}; GRANT SELECT, INSERT ON pgmq.a_q TO {name};
         ALTER TABLE pgmq.q_q ENABLE ROW LEVEL SECURITY;
         SET SESSION AUTHORIZATION {name}"
@@ -42,7 +42,7 @@ async fn error_names_the_privilege_that_a_sender_lacks() {
     let s = with_queue().await;
     let app = Role::create(&s, "app").await;
     let name = app.name();
-    s.run(&format!("GRANT USAGE ON SCHEMA pgmq TO {name}; GRANT ALL ON pgmq.q_q TO {name}")).await;
+    s.run(&format!("GRANT USAGE ON SCHEMA pgmq TO {name}")).await;
     s.run(&format!("SET SESSION AUTHORIZATION {name}")).await;
 
     let error = s.client.query("SELECT pgmq.send('q', '1')", &[]).await.unwrap_err();
@@ -136,5 +136,74 @@ async fn role_without_update_purges_a_queue_that_has_no_batch_members() {
     .await;
 
     assert_eq!(s.value::<i64>("SELECT pgmq.purge_queue('q')").await, 2);
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn grant_of_vtq_takes_nothing_from_a_role_with_pgmq_grants() {
+    let s = with_queue().await;
+    let role = Role::create(&s, "app").await;
+    let name = role.name();
+    s.run(&format!("GRANT USAGE ON SCHEMA pgmq TO {name}; GRANT ALL ON pgmq.q_q, pgmq.a_q TO {name}")).await;
+    s.run("SELECT vtq.create_queue('other')").await;
+    let app = s.another().await;
+    app.run(&format!("SET SESSION AUTHORIZATION {name}")).await;
+
+    for (id, (queue, purpose)) in (1..).zip([("other", "send"), ("q", "read"), ("q", "send"), ("q", "work")])
+    {
+        s.run(&format!("SELECT vtq.grant('{queue}', '{name}', '{purpose}')")).await;
+        for call in ["send('q', '1')", "read('q', 30, 1)", &format!("set_vt('q', {id}, 0)"), "pop('q')"] {
+            assert_eq!(app.count(&format!("pgmq.{call}")).await, 1, "{call} after {purpose} on {queue}");
+        }
+    }
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn grants_of_vtq_allow_pop_and_metrics() {
+    let s = with_queue().await;
+    let role = Role::create(&s, "app").await;
+    let name = role.name();
+    send(&s, 2).await;
+    s.run(&format!(
+        "GRANT USAGE ON SCHEMA pgmq TO {name}; SELECT vtq.grant('q', '{name}', 'work'), vtq.grant('q', '{name}', 'read');
+        SET SESSION AUTHORIZATION {name}"
+    ))
+    .await;
+
+    assert_eq!(s.value::<i64>("SELECT msg_id FROM pgmq.pop('q')").await, 1);
+    assert_eq!(
+        s.value::<Vec<i64>>("SELECT ARRAY[queue_length, total_messages] FROM pgmq.metrics_all()").await,
+        [1, 2]
+    );
+    assert_eq!(s.count("pgmq.list_queues()").await, 1);
+    role.drop(&s).await;
+}
+
+#[tokio::test]
+async fn monitor_reads_metrics_and_no_payload() {
+    let s = with_queue().await;
+    send(&s, 2).await;
+
+    s.run("SET ROLE pg_monitor").await;
+
+    assert_eq!(s.value::<i64>("SELECT queue_length FROM pgmq.metrics_all()").await, 2);
+    assert_eq!(s.code("SELECT message FROM pgmq.q_q").await, "42501");
+}
+
+#[tokio::test]
+async fn worker_that_sends_with_pgmq_grants_still_observes_a_pause() {
+    let s = with_queue().await;
+    let role = Role::create(&s, "app").await;
+    let name = role.name();
+    s.run(&format!(
+        "GRANT USAGE ON SCHEMA pgmq TO {name}; GRANT ALL ON pgmq.q_q TO {name};
+        SELECT vtq.grant('q', '{name}', 'work'), vtq.pause('q'); SET SESSION AUTHORIZATION {name}"
+    ))
+    .await;
+
+    send(&s, 1).await;
+
+    assert_eq!(s.count("pgmq.read('q', 30, 1)").await, 0);
     role.drop(&s).await;
 }

@@ -20,7 +20,7 @@ pub(crate) enum ImportCommand {
 /// PGMQ's tables and functions are kept in the schema pgmq_before_vtq, so that --undo can restore them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PgmqArgs {
-    /// List the queues to import, and change nothing
+    /// List the queues and your additions to them, and change nothing
     #[arg(long, conflicts_with = "undo")]
     pub(crate) dry_run: bool,
     /// Restore PGMQ, with the current contents of its queues

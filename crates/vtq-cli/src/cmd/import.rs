@@ -10,13 +10,16 @@ use crate::output::{Cell, Output, Table};
 
 const KEPT: &str = "PGMQ is kept in schema pgmq_before_vtq. `vtq import pgmq --undo` restores it, and DROP SCHEMA \
                     pgmq_before_vtq CASCADE removes it";
+const BACKUP: &str =
+    "The queued messages are now in schema vtq, so `pg_dump --schema pgmq` needs `--schema vtq` too";
 
 pub(super) async fn pgmq(global: &Global, output: Output, args: &PgmqArgs) -> anyhow::Result<Exit> {
     let vtq = global.connect_for_slow_statements().await?;
-    if args.dry_run {
-        return print(output, "would_be_imported", &vtq.importable_from_pgmq().await?, &[]);
-    }
     if !args.undo {
+        let remarks = vtq.review_pgmq_import().await?;
+        if args.dry_run {
+            return print(output, "would_be_imported", &vtq.importable_from_pgmq().await?, &remarks);
+        }
         vtq.migrate().await?;
     }
     let bar = output.progress("copied", None);
@@ -30,6 +33,7 @@ pub(super) async fn pgmq(global: &Global, output: Output, args: &PgmqArgs) -> an
         print(output, if args.undo { "given_back" } else { "imported" }, &report.queues, &report.remarks)?;
     if exit == Exit::Done && !args.undo {
         output.remark(KEPT);
+        output.remark(BACKUP);
     }
     Ok(exit)
 }

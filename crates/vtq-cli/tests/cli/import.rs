@@ -18,10 +18,11 @@ async fn import_and_its_undo_report_their_progress() {
     assert!(refusal.contains("Run `vtq import pgmq` to import its queues"), "{refusal}");
     let queues = json!([{"queue": "Mails", "messages": 0}, {"queue": "orders", "messages": 2}]);
 
+    let remark =
+        "view public.backlog keeps showing the old table of pgmq.q_orders: recreate it after the import";
     let dry = cli.run(&["import", "pgmq", "--dry-run", "--json"]).json();
-    assert_eq!(dry, json!({"would_be_imported": queues, "remarks": []}));
+    assert_eq!(dry, json!({"would_be_imported": queues, "remarks": [remark]}));
     assert_eq!(cli.sql("SELECT count(*) FROM vtq._queue").await, "0");
-    let remark = "view public.backlog still refers to the schema pgmq_before_vtq: recreate it";
     let done = cli.run(&["import", "pgmq", "--json"]).json();
 
     assert_eq!(done, json!({"imported": queues, "remarks": [remark]}));

@@ -48,10 +48,10 @@ pub(super) fn closing_sql() -> String {
     format!("{revision}\n{close};\n{}", install::CREATE_REPLICA_TRIGGER)
 }
 
-/// Returns the statement that follows the files of schema `pgmq`.
+/// Returns the statements that follow the files of schema `pgmq`.
 pub(super) fn pgmq_closing_sql() -> String {
     let names: Vec<&str> = PGMQ_DEFINITIONS.iter().map(|function| function.name).collect();
-    format!("{};", install::MARK_PGMQ.replace(install::NAMES, &names.join(",")))
+    format!("{};\n{};", install::PREPARE_PGMQ, install::MARK_PGMQ.replace(install::NAMES, &names.join(",")))
 }
 
 /// Returns the names of this program's functions in schema `vtq`.

@@ -43,7 +43,7 @@ pub struct ImportedQueue {
 pub struct ImportReport {
     /// The queues in order of name.
     pub queues: Vec<ImportedQueue>,
-    /// The remaining manual steps, one sentence each.
+    /// What the application has added to PGMQ, and the remaining manual steps, one sentence each.
     pub remarks: Vec<String>,
 }
 
@@ -92,8 +92,8 @@ impl Vtq {
     /// complete, the report is empty. Call [`migrate`](Self::migrate) first.
     ///
     /// # Errors
-    /// [`ErrorKind::Refused`] if PGMQ is not installed, or a vtq queue with the name of a PGMQ queue already has
-    /// messages. The clients then keep using PGMQ.
+    /// [`ErrorKind::Refused`] if PGMQ is not installed, a vtq queue with the name of a PGMQ queue already has
+    /// messages, or the application has added something that cannot be kept. The clients then keep using PGMQ.
     pub async fn import_pgmq(
         &self,
         patience: Duration,
@@ -127,6 +127,20 @@ impl Vtq {
         let answer = switch_with_retries(&mut client, Direction::Undo, patience, &mut progress).await;
         work.end();
         answer
+    }
+
+    /// Returns a sentence for each item that the application has added to PGMQ, and that an import keeps.
+    ///
+    /// It changes nothing, and needs no schema `vtq`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Refused`] if PGMQ is not installed, or an item cannot be kept. The error names all such items.
+    pub async fn review_pgmq_import(&self) -> Result<Vec<String>> {
+        let mut client = self.session().await?;
+        if Direction::Import.is_done(PgmqSchema::load(&client).await?)? {
+            return Ok(Vec::new());
+        }
+        review(&mut client).await
     }
 
     /// Returns the queues that [`import_pgmq`](Self::import_pgmq) would import.
@@ -182,6 +196,17 @@ fn pgmq_not_found() -> Error {
     )
 }
 
+/// Lists the application's additions, in a transaction that is rolled back.
+async fn review(client: &mut CachingClient) -> Result<Vec<String>> {
+    let db = |error: tokio_postgres::Error| Error::db(WHAT, &error);
+    let tx = client.start_transaction().await.map_err(db)?;
+    run(&tx, SETTINGS).await?;
+    install_tools(&tx).await?;
+    let remarks = call::values(&tx, WHAT, import::REVIEW, &[&false]).await?;
+    tx.rollback().await.map_err(db)?;
+    Ok(remarks)
+}
+
 /// Copies the current messages while PGMQ's clients keep running. Each batch is a transaction, and continues after the
 /// last one, even if an earlier call copied that.
 async fn prepare(client: &mut CachingClient, progress: &mut impl FnMut(u64)) -> Result<()> {
@@ -190,6 +215,7 @@ async fn prepare(client: &mut CachingClient, progress: &mut impl FnMut(u64)) -> 
         return Ok(());
     }
     check_not_newer(client).await?;
+    review(client).await?;
     let names: Vec<String> = call::values(client, WHAT, import::QUEUES, &[]).await?;
     for name in &names {
         let mut is_prepared = false;
@@ -263,21 +289,28 @@ async fn switch(
 async fn take_over<C: GenericClient>(tx: &C) -> Result<ImportReport> {
     lock(tx, import::LOCK).await?;
     let listed = call::values(tx, WHAT, import::QUEUES, &[]).await?;
-    run(tx, import::RENAME_SCHEMA).await?;
     install_tools(tx).await?;
+    let mut remarks: Vec<String> = call::values(tx, WHAT, import::REVIEW, &[&false]).await?;
+    run(tx, import::RENAME_SCHEMA).await?;
     run(tx, import::MOVE_TYPES).await?;
     pgmq::install_files(tx).await?;
+    run(tx, import::RETURN_OWN_OBJECTS).await?;
+    run(tx, import::DROP_EXTENSION).await?;
     run(tx, import::COPY_SCHEMA_PRIVILEGES).await?;
     let queues = move_all(tx, listed, import::TAKE_QUEUE, &mut |_| ()).await?;
     run(tx, import::TAKE_SETTINGS).await?;
-    Ok(ImportReport { queues, remarks: call::values(tx, WHAT, import::LEFT_BEHIND, &[]).await? })
+    let left_behind: Vec<String> = call::values(tx, WHAT, import::LEFT_BEHIND, &[]).await?;
+    remarks.extend(left_behind);
+    Ok(ImportReport { queues, remarks })
 }
 
 async fn restore<C: GenericClient>(tx: &C, progress: &mut impl FnMut(u64)) -> Result<ImportReport> {
     lock(tx, import::LOCK_IMPORTED).await?;
-    run(tx, import::CHANGE_BACK).await?;
     install_tools(tx).await?;
+    call::rows(tx, WHAT, import::REVIEW, &[&true]).await?;
+    run(tx, import::CHANGE_BACK).await?;
     run(tx, import::MOVE_TYPES_BACK).await?;
+    run(tx, import::RETURN_OWN_OBJECTS_BACK).await?;
     let listed = call::values(tx, WHAT, import::IMPORTED_QUEUES, &[]).await?;
     let queues = move_all(tx, listed, import::RESTORE_QUEUE, progress).await?;
     run(tx, import::RESTORE_SETTINGS).await?;
@@ -315,9 +348,9 @@ async fn run<C: GenericClient>(tx: &C, statements: &str) -> Result<()> {
     tx.batch_execute(statements).await.map_err(|error| Error::db(WHAT, &error))
 }
 
-/// Installs the import functions into the session's temporary schema, with the mapping of queue names that they need.
+/// Installs the import functions into the session's temporary schema, with the layer's functions that they need.
 async fn install_tools<C: GenericClient>(client: &C) -> Result<()> {
-    for file in sql::PGMQ.iter().filter(|file| file.name == "pgmq/name") {
+    for file in sql::PGMQ.iter().filter(|file| matches!(file.name, "pgmq/name" | "pgmq/additions")) {
         run_file(client, file.name, &file.text.replace("pgmq.", "pg_temp.")).await?;
     }
     for file in sql::IMPORT {

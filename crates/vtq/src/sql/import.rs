@@ -17,6 +17,8 @@ SELECT string_agg(format('SELECT %L, count(*) FROM pgmq.%I', m.name, 'q_' || low
 /// Drops the functions in `pg_temp` before a commit, after which a pooler may give the session to another client.
 pub(crate) const DROP_TOOLS: &str = "DISCARD TEMP";
 
+/// Lists what the application has added, and fails if an item cannot be kept. `$1` is true for an undo.
+pub(crate) const REVIEW: &str = "SELECT pg_temp._review($1)";
 pub(crate) const PREPARE_QUEUE: &str = "SELECT pg_temp._prepare_queue($1)";
 pub(crate) const COPY_BATCH: &str = "SELECT pg_temp._copy_batch($1, $2)";
 
@@ -31,6 +33,8 @@ WHERE c.relnamespace = to_regnamespace('pgmq') AND c.relkind IN ('r', 'p') AND N
 /// Renames PGMQ's schema, and creates an empty one in its place.
 pub(crate) const RENAME_SCHEMA: &str = "ALTER SCHEMA pgmq RENAME TO pgmq_before_vtq; CREATE SCHEMA pgmq;";
 pub(crate) const MOVE_TYPES: &str = "SELECT pg_temp._move_types('pgmq_before_vtq', 'pgmq')";
+pub(crate) const RETURN_OWN_OBJECTS: &str = "SELECT pg_temp._return_own_objects('pgmq_before_vtq')";
+pub(crate) const DROP_EXTENSION: &str = "SELECT pg_temp._drop_extension()";
 pub(crate) const COPY_SCHEMA_PRIVILEGES: &str = "SELECT pg_temp._copy_schema_rights()";
 pub(crate) const TAKE_QUEUE: &str = "SELECT pg_temp._take_queue($1)";
 pub(crate) const TAKE_SETTINGS: &str = "SELECT pg_temp._take_settings()";
@@ -48,4 +52,5 @@ pub(crate) const IMPORTED_QUEUES: &str = "\
 SELECT m.queue_name::text FROM pgmq_of_vtq.meta AS m ORDER BY lower(m.queue_name) COLLATE \"C\"";
 pub(crate) const RESTORE_QUEUE: &str = "SELECT pg_temp._restore_queue($1)";
 pub(crate) const RESTORE_SETTINGS: &str = "SELECT pg_temp._restore_settings()";
+pub(crate) const RETURN_OWN_OBJECTS_BACK: &str = "SELECT pg_temp._return_own_objects('pgmq_of_vtq')";
 pub(crate) const DROP_IMPORTED: &str = "DROP SCHEMA pgmq_of_vtq CASCADE";

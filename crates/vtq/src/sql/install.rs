@@ -377,4 +377,5 @@ SELECT to_regnamespace('pgmq') IS NOT NULL,
         (SELECT 'function ' || p.proname FROM pg_proc AS p WHERE p.pronamespace = to_regnamespace('pgmq') ORDER BY p.proname LIMIT 1),
         (SELECT 'table ' || c.relname FROM pg_class AS c WHERE c.relnamespace = to_regnamespace('pgmq') ORDER BY c.relname LIMIT 1)
     )";
+pub(crate) const PREPARE_PGMQ: &str = "DO $$ BEGIN PERFORM pgmq._create_missing_functions(); END $$";
 pub(crate) const CREATE_PGMQ: &str = "CREATE SCHEMA pgmq;";

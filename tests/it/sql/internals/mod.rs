@@ -18,6 +18,8 @@ mod cancel_by_payload;
 #[cfg(feature = "all-tests")]
 mod causes_of_real_errors;
 #[cfg(feature = "all-tests")]
+mod counters;
+#[cfg(feature = "all-tests")]
 mod crashes;
 #[cfg(feature = "all-tests")]
 mod dead_letter;

@@ -92,6 +92,11 @@ const DAMAGE: &[(&str, &str, &str)] = &[
         "table.foreign_index",
         "warning table vtq.q: index vtq.ours was not created by vtq",
     ),
+    (
+        "CREATE TABLE parent (message jsonb); CREATE INDEX by_payload ON parent (message); ALTER TABLE vtq.q INHERIT parent",
+        "table.unused_index",
+        "note table vtq.q: index public.by_payload has no effect",
+    ),
     ("DROP INDEX vtq._q_line", "index.missing", "warning index vtq._q_line: it is missing"),
     ("ALTER TABLE vtq.q SET SCHEMA public", "table.moved", "error table vtq.q: it has been moved"),
     (

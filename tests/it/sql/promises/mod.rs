@@ -14,6 +14,8 @@ mod batches;
 mod bulk;
 #[cfg(feature = "all-tests")]
 mod bulk_retry;
+#[cfg(feature = "all-tests")]
+mod by_hand;
 mod cancelled_keys;
 #[cfg(feature = "all-tests")]
 mod causes;
