@@ -209,6 +209,9 @@ fn every_private_function_is_reachable() {
         .partition(|object| is_private(object) && !object.name.starts_with("pg_temp."));
     let mut callers: Vec<String> = public.into_iter().map(|object| object.code).collect();
     callers.push(calls.replace("\"_q.", "\"_QUEUE."));
+    // That list has only the schema vtq.
+    let installation = fs::read_to_string(root.join("src/sql/install.rs")).unwrap();
+    callers.extend(installation.lines().filter(|line| line.contains("PERFORM pgmq._")).map(str::to_owned));
     assert!(unreached.len() > 500, "{}", unreached.len());
 
     while let Some(code) = callers.pop() {
