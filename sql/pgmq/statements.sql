@@ -138,7 +138,7 @@ RETURNS timestamptz
 LANGUAGE sql
 STABLE
 AS $$
-    SELECT CASE WHEN at = 'infinity' THEN pg_catalog.statement_timestamp() + interval '36500 days' ELSE at END
+    SELECT CASE WHEN at = 'infinity' THEN statement_timestamp() + interval '36500 days' ELSE at END
 $$;
 
 -- pgmq._admits: whether the caller may insert a row into a queue's table.
