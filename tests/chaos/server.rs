@@ -17,7 +17,7 @@ fn outage() -> Duration {
 
 /// With `fsync`, the first start after a crash syncs every file of a new cluster; on a busy disk that takes longer than
 /// `vtq-dev` waits, and goes on from where it was.
-fn start_after_crash(cluster: &mut Cluster) {
+pub(crate) fn start_after_crash(cluster: &mut Cluster) {
     for _ in 0..3 {
         match cluster.start_again() {
             Ok(()) => return,
@@ -159,7 +159,7 @@ async fn worker_starts_before_its_database() {
     stage.verify(producer, Doubles::Never).await;
 }
 
-/// `fsync` is on, and the load is committed as always; the workers' claims do not wait for the disk.
+/// `fsync` is on, and the load is committed as always.
 #[tokio::test(flavor = "multi_thread")]
 async fn crashes_lose_no_acknowledged_send() {
     let mut stage = Stage::with("crash, durable", short_lease(5), |builder| builder.durable()).await;
@@ -179,5 +179,5 @@ async fn crashes_lose_no_acknowledged_send() {
         stage.recovered(now()).await;
     }
 
-    stage.verify(producer, Doubles::Explained).await;
+    stage.verify(producer, Doubles::Never).await;
 }

@@ -12,13 +12,11 @@ use crate::body::Body;
 use crate::client_loop::{self, Taken, Verbs};
 use crate::terms::{Backlog, Consume, OnAck, QUEUE};
 
-/// As the library's worker does: a claim that a crash undoes is only delivered again, so its commit does not wait for
-/// the disk. Local to this statement's own transaction.
+/// A read after a position, as the library's worker makes it.
 const CLAIM: &str = "\
 SELECT r.msg_id, r.read_ct, r.attempt, r.ready_at, r.enqueued_at, r.last_read_at, r.vt, r.headers, r.message, \
 r.priority, r.timeout, r.is_suspect \
-FROM (SELECT set_config('synchronous_commit', 'off', true) AS set) AS s \
-CROSS JOIN LATERAL vtq.read(CASE s.set WHEN 'off' THEN 'bench' END, '30 s', $1, $2, $3) AS r";
+FROM vtq.read('bench', '30 s', $1, $2, $3) AS r";
 
 const READ: &str = "SELECT * FROM vtq.read('bench', '30 s', $1)";
 
