@@ -163,6 +163,9 @@ BEGIN
     END LOOP;
     IF front.arrives_at <= at THEN
         ready_ct := greatest(ready_ct, 1);
+    ELSIF ready_ct = 0 AND is_blocked AND floor_at = '-infinity' THEN
+        -- A worker keeps reading while a message counts as ready, so the key continues as soon as the lock has ended.
+        ready_ct := vtq._has_idle_key(queue)::integer;
     END IF;
     IF ready_ct = 0 THEN
         RETURN;
@@ -176,6 +179,45 @@ BEGIN
         ready_ct := greatest(least(ready_ct, setting.rate_limit, setting.max_in_flight - leased_ct), 0);
     END IF;
     is_blocked := is_blocked OR ready_ct = 0;
+END;
+$$;
+
+-- vtq._has_idle_key: whether one of the first 100 exclusive keys has waiting messages and no head.
+--   index    _<queue>_lanes
+-- That happens if another transaction has locked those messages when the last head ends.
+CREATE OR REPLACE FUNCTION vtq._has_idle_key(queue text)
+RETURNS boolean
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET jit = off
+AS $$
+DECLARE
+    has_idle_key boolean;
+BEGIN
+    EXECUTE format($sql$
+        WITH RECURSIVE walk (lane, is_waiting) AS (
+            SELECT vtq._lane(NULL, ''), false
+            UNION ALL
+            SELECT n.* FROM walk AS w CROSS JOIN LATERAL (
+                SELECT m.lane, vtq._is_waiting(m) FROM vtq.%1$I AS m
+                WHERE m.lane > w.lane AND vtq._is_admitted(m)
+                ORDER BY m.lane, vtq._lane_position(m), m.msg_id LIMIT 1
+            ) AS n
+        )
+        SELECT true FROM (SELECT * FROM walk LIMIT 101) AS w
+        WHERE CASE WHEN w.is_waiting THEN (
+            SELECT NOT bool_or(f.is_head) FROM (
+                SELECT vtq._is_head(m) AS is_head FROM vtq.%1$I AS m
+                WHERE m.lane = w.lane AND vtq._is_admitted(m)
+                ORDER BY vtq._lane_position(m), m.msg_id LIMIT 200
+            ) AS f
+        ) END
+        LIMIT 1
+    $sql$, queue) INTO has_idle_key;
+    RETURN has_idle_key IS TRUE;
 END;
 $$;
 

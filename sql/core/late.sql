@@ -165,8 +165,8 @@ AS $$ SELECT 'interrupted by an operator' $$;
 -- vtq._locked: which messages another transaction has locked, without waiting for it.
 --   queue     queue name
 --   msg_ids   messages
---   returns   the ones that exist and are locked
---   index     primary key
+--   returns   the ones that exist and are locked, or whose successor in their group is. Their outcomes would wait
+--   index     primary key, _<queue>_lanes
 -- A worker records their outcomes later, so that they do not delay the rest of its batch.
 CREATE OR REPLACE FUNCTION vtq._locked(queue text, msg_ids bigint[])
 RETURNS SETOF bigint
@@ -179,10 +179,22 @@ DECLARE
     free_ids bigint[];
 BEGIN
     queue := vtq._current_name(queue);
-    EXECUTE format(
-        'SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id FOR UPDATE SKIP LOCKED)',
-        queue
-    ) INTO free_ids USING msg_ids;
+    EXECUTE format($sql$
+        SELECT ARRAY(
+            SELECT f.msg_id
+            FROM (
+                SELECT m.msg_id, m.lane, vtq._lane_position(m) AS lane_place FROM vtq.%1$I AS m
+                WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id FOR UPDATE SKIP LOCKED
+            ) AS f
+            LEFT JOIN LATERAL (
+                SELECT m.msg_id FROM vtq.%1$I AS m
+                WHERE vtq._is_group(f.lane) AND m.lane = f.lane AND vtq._is_waiting(m) AND vtq._is_admitted_after(m, f.lane_place, f.msg_id)
+                ORDER BY vtq._lane_position(m), m.msg_id
+                LIMIT 1
+            ) AS successor ON true
+            WHERE successor.msg_id IS NULL OR (SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = successor.msg_id FOR UPDATE SKIP LOCKED)
+        )
+    $sql$, queue) INTO free_ids USING msg_ids;
     RETURN QUERY EXECUTE format(
         'SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND m.msg_id <> ALL ($2)', queue
     ) USING msg_ids, free_ids;

@@ -50,7 +50,8 @@ BEGIN
             SELECT m.msg_id, m.read_ct, m.vt, m.ready_at, m.enqueued_at, m.unique_until, m.debounce_until, m.arrives_at,
                 vtq._is_in_flight(m, $2) AS is_in_flight, vtq._deadline(m) <= $2 AS is_expired,
                 vtq._was_delivered(m) AS was_delivered, vtq._is_head(m) OR m.arrives_at <= $2 AS has_turn,
-                vtq._step_run(m) AS run, vtq._is_held_back(m) AS is_held_back
+                vtq._step_run(m) AS run, vtq._is_held_back(m) AS is_held_back,
+                vtq._is_waiting(m) AND NOT vtq._is_group(m.lane) AS awaits_slot
             FROM vtq.%1$I AS m
             WHERE m.unique_key = $1 AND vtq._holds_key(m) AND vtq._kinds_conflict(m.unique_kind, $3)
             LIMIT 1
@@ -122,6 +123,9 @@ BEGIN
                 -- Workers have set their timers to the later time.
                 PERFORM vtq._notify(queue);
                 PERFORM vtq._lower_arrival_floor(queue, due) WHERE holder.arrives_at IS NOT NULL;
+            ELSIF outcome = 'replaced' AND holder.awaits_slot THEN
+                -- A head that ends before the commit skips this message, and a read has to promote it.
+                PERFORM vtq._notify(queue);
             END IF;
             RETURN NEXT;
             RETURN;

@@ -65,6 +65,8 @@ mod sessions;
 mod shutdown;
 mod signal;
 #[cfg(feature = "all-tests")]
+mod stalls;
+#[cfg(feature = "all-tests")]
 mod stats;
 #[cfg(feature = "all-tests")]
 mod step_conflicts;

@@ -54,7 +54,9 @@ impl Backlog {
 
     /// Records the waiting outcomes, unless the queue is backing off after an error.
     pub(super) async fn settle(&mut self, shared: &Shared, session: &mut Session) {
-        if self.check_locks_at.is_some_and(|at| at <= Instant::now()) {
+        // The same transaction may hold more messages, and each would cost a lock timeout.
+        let has_new_outcomes = !self.waiting.is_empty() && self.backoff.waits_until().is_none();
+        if self.check_locks_at.is_some_and(|at| has_new_outcomes || at <= Instant::now()) {
             self.set_aside_locked(shared, session).await;
         }
         if self.waiting.is_empty() || self.backoff.waits_until().is_some() {

@@ -1,0 +1,56 @@
+//! One lock or one payload affects only its own message or key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use vtq::QueueOptions;
+
+use super::{Fixture, gated, until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lock_on_the_next_message_of_a_key_delays_only_that_key() {
+    for key in ["group_key", "exclusive_key"] {
+        let f = Fixture::new(QueueOptions::new()).await;
+        let replace = format!(
+            "SELECT vtq.send('q', '2', {key} => 'ann', unique_key => 'sync', on_conflict => 'replace')"
+        );
+        f.client
+            .batch_execute(&format!("SELECT vtq.send('q', '1', {key} => 'ann'); {replace}"))
+            .await
+            .unwrap();
+        let gate = Arc::new(Semaphore::new(0));
+        let worker = f.start(gated(gate.clone()), |builder| builder.poll_interval(Duration::from_secs(3600)));
+        until("the first run", async || f.number("SELECT count(*) FROM vtq.q WHERE read_ct > 0").await == 1)
+            .await;
+        let sender = f.db.client().await;
+        sender.batch_execute(&format!("BEGIN; {replace}")).await.unwrap();
+
+        gate.add_permits(100);
+        f.send_all([3; 20]).await;
+
+        until("the other messages", async || {
+            f.number("SELECT count(*) FROM vtq.q_archive WHERE message = '3'").await == 20
+        })
+        .await;
+        sender.batch_execute("ROLLBACK").await.unwrap();
+        until("the key to continue", async || f.live().await == 0).await;
+        assert_eq!(worker.stop().await.done, 22);
+    }
+}
+
+#[tokio::test]
+async fn exclusive_key_without_a_head_counts_as_ready() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    let ready = "SELECT ready_ct::bigint FROM vtq._probe_queue('q')";
+    let start =
+        "SELECT vtq.send('q', '1', exclusive_key => 'ann') FROM generate_series(1, 2); SELECT vtq.read('q')";
+    f.client.batch_execute(start).await.unwrap();
+    let sender = f.db.client().await;
+    sender.batch_execute("BEGIN; SELECT FROM vtq.q WHERE msg_id = 2 FOR UPDATE").await.unwrap();
+    assert_eq!(f.number(ready).await, 0);
+
+    f.client.batch_execute("SELECT vtq.ack_one('q', 1, 1)").await.unwrap();
+
+    assert_eq!(f.number(ready).await, 1);
+}
