@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use vtq::QueueOptions;
+use vtq::worker::handler_fn;
 
 use super::{Fixture, gated, until};
 
@@ -53,4 +54,19 @@ async fn exclusive_key_without_a_head_counts_as_ready() {
     f.client.batch_execute("SELECT vtq.ack_one('q', 1, 1)").await.unwrap();
 
     assert_eq!(f.number(ready).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn payload_that_the_server_cannot_print_becomes_a_dead_letter() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    let id = f.number("SELECT vtq.send('q', jsonb_agg(1e131071)) FROM generate_series(1, 9000)").await;
+    f.send_all([1, 2, 3]).await;
+
+    let worker = f.start(handler_fn(|_, _| async {}), |builder| builder);
+
+    vtq_tests::wait_until(Duration::from_secs(180), "the other messages", async || f.archived().await == 3)
+        .await;
+    assert_eq!(f.text("SELECT reason FROM vtq.dlq_find('q', '{}')").await, "undecodable");
+    assert_eq!(f.queue.previews(&[id]).await.unwrap()[0].payload, None);
+    worker.stop().await;
 }

@@ -146,10 +146,12 @@ impl Queue {
     /// Returns the keys and the beginning of the payload of each message that is stored.
     #[doc(hidden)]
     pub async fn previews(&self, ids: &[MessageId]) -> Result<Vec<Preview>> {
+        // jsonb prints each number in full, so a few kilobytes of large exponents would exceed the server's memory.
         let statement = "\
             SELECT to_jsonb(p) FROM ( \
             SELECT msg_id, unique_key, group_key, exclusive_key, headers #>> '{vtq_dead_letter,error_code}' AS error_code, \
-            CASE WHEN pg_column_size(message) <= 100000 THEN left(message::text, 1000) END AS payload \
+            CASE WHEN pg_column_size(message) <= 100000 AND NOT message @? 'strict $.** ? (@.type() == \"number\") \
+            ? (@.abs() > 1e1000 || @ != 0 && @.abs() < 1e-1000)' THEN left(message::text, 1000) END AS payload \
             FROM vtq._stored($1, $2)) AS p";
         self.query("preview messages of", statement, &[&self.name.as_str(), &ids]).on_available().await
     }

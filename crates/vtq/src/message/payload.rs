@@ -71,7 +71,14 @@ fn check(what: &str, text: &str) -> Result<()> {
     if is_plain(text) {
         return Ok(());
     }
-    match Scan::new(text).first_fault() {
+    let mut scan = Scan::new(text);
+    match scan.first_fault() {
+        None if text.len().saturating_add(scan.added_digits) > MAX_MESSAGE_BYTES => {
+            Err(Error::payload(format!(
+                "{what} has numbers whose exponents PostgreSQL writes out as {} digits, but the limit is {MAX_MESSAGE_BYTES} bytes",
+                scan.added_digits
+            )))
+        }
         None => Ok(()),
         Some((path, fault)) => Err(Error::payload(format!("{what} contains {fault} at {path}"))),
     }
@@ -152,6 +159,8 @@ struct Scan<'a> {
     path: Vec<Step>,
     /// The greatest length that `path` has had.
     deepest: usize,
+    /// The sum of the exponents so far. `jsonb` prints about as many more digits.
+    added_digits: usize,
 }
 
 enum Step {
@@ -163,7 +172,7 @@ type Fault = (String, &'static str);
 
 impl<'a> Scan<'a> {
     fn new(text: &'a str) -> Self {
-        Self { text, bytes: text.as_bytes(), at: 0, path: Vec::new(), deepest: 0 }
+        Self { text, bytes: text.as_bytes(), at: 0, path: Vec::new(), deepest: 0, added_digits: 0 }
     }
 
     /// The text is valid JSON, so only strings and numbers need to be checked.
@@ -268,6 +277,7 @@ impl<'a> Scan<'a> {
         let (mantissa, exponent) = token.split_once(['e', 'E']).unwrap_or((token, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         let Ok(exponent) = exponent.parse::<i64>() else { return true };
+        self.added_digits = self.added_digits.saturating_add(exponent.unsigned_abs() as usize);
         let whole = whole.trim_start_matches('-').len() as i64;
         let Some(before) = whole.checked_add(exponent) else { return true };
         let Some(after) = (fraction.len() as i64).checked_sub(exponent) else { return true };
@@ -296,6 +306,14 @@ mod tests {
 
     fn refusal(text: &str) -> Option<String> {
         check_text("message", text).err().map(|error| error.to_string())
+    }
+
+    #[test]
+    fn limit_applies_to_the_numbers_as_jsonb_prints_them() {
+        let numbers = |count| format!("[{}]", vec!["1e131071"; count].join(","));
+
+        assert_eq!(refusal(&numbers(700)), None);
+        assert!(refusal(&numbers(9000)).unwrap().contains("writes out as 1179639000 digits"));
     }
 
     #[test]

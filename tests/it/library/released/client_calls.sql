@@ -28,6 +28,7 @@ SELECT * FROM vtq._copy_queues(NULL::jsonb);
 SELECT * FROM vtq._covers_topic(NULL::text[], NULL::text);
 SELECT * FROM vtq._current_address(NULL::text, NULL::bigint);
 SELECT * FROM vtq._current_name(NULL::text);
+SELECT * FROM vtq._dead_letter_unprintable(NULL::text);
 SELECT * FROM vtq._declared_values(NULL::jsonb);
 SELECT * FROM vtq._defaults();
 SELECT * FROM vtq._drop_steps(NULL::text, NULL::bigint[]);
