@@ -9,14 +9,23 @@
 -- vtq._attempts_left: how many deliveries a visible message has left.
 --   max_attempts, max_unstarted   the queue's limits
 -- A suspect counts as a last attempt, because another crash would make its isolation stricter. So does a message that one
--- crash would take to max_unstarted.
+-- crash would take to max_unstarted, and a large one, of which a worker must not hold hundreds.
 CREATE OR REPLACE FUNCTION vtq._attempts_left(m anyelement, max_attempts integer, max_unstarted integer)
 RETURNS integer LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
     SELECT CASE
         WHEN vtq._may_be_suspect(m) OR m.unstarted_ct + 1 >= max_unstarted THEN 1
+        WHEN pg_column_size(m.message) > 4000 AND max_unstarted IS NOT NULL AND vtq._is_large(m.message) THEN 1
         ELSE coalesce(m.max_attempts, max_attempts) - vtq._attempt(m) - m.unstarted_ct
     END
+$$;
+
+-- vtq._is_large: whether a payload has over 128 kB.
+-- The stored size is that after compression. The path operator decompresses the value.
+CREATE OR REPLACE FUNCTION vtq._is_large(message jsonb)
+RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$
+    SELECT pg_column_size(message) > 131072 OR pg_column_size(message #> '{}') > 131072
 $$;
 
 -- vtq._end_of_prefetch: the message with which a worker's read ends.

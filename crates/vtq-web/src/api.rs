@@ -8,6 +8,7 @@ mod description;
 mod extract;
 mod handover;
 mod long_poll;
+mod memory;
 mod messages;
 mod problem;
 mod queues;
@@ -97,6 +98,7 @@ pub(crate) fn router(
             let detail = "this path does not support the method; the Allow header lists its methods";
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", detail)
         })
+        .layer(middleware::from_fn(memory::keep_share))
         .layer(middleware::map_response(async |mut response: Response| {
             set_security_headers(response.headers_mut());
             response

@@ -70,3 +70,14 @@ async fn payload_that_the_server_cannot_print_becomes_a_dead_letter() {
     assert_eq!(f.queue.previews(&[id]).await.unwrap()[0].payload, None);
     worker.stop().await;
 }
+
+#[tokio::test]
+async fn claim_ends_at_a_large_payload_beyond_the_free_slots() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    let sizes = "unnest('{10000,2000000,10000,2000000,10000}'::integer[]) AS size";
+    f.number(&format!("SELECT count(vtq.send('q', to_jsonb(repeat('a', size)))) FROM {sizes}")).await;
+
+    let claim = r#"SELECT count(*) FROM vtq."_q.claim_quickly"('1 min', 100, NULL, NULL, 1, 3, NULL, 5, NULL, false)"#;
+
+    assert_eq!(f.number(claim).await, 4);
+}

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
+use super::memory::{FREE_BYTES, Share};
 use super::problem::Problem;
 
 pub(super) const MAX_BODY_BYTES: usize = 4 * 1024 * 1024;
@@ -77,16 +78,20 @@ async fn read_body(request: Request) -> Result<Vec<u8>, Problem> {
         let detail = format!("the body is larger than the limit of {MAX_BODY_BYTES} bytes");
         Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", detail)
     };
+    let share = request.extensions().get::<Share>().cloned().unwrap_or_default();
     let (mut body, mut bytes) = (request.into_body(), Vec::new());
     if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
         return Err(too_large());
     }
+    let expected = body.size_hint().exact().unwrap_or(MAX_BODY_BYTES as u64);
     while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
         let frame =
             frame.map_err(|error| Problem::invalid(format!("the body could not be read: {error}")))?;
         bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
         if bytes.len() > MAX_BODY_BYTES {
             return Err(too_large());
+        } else if bytes.len() > FREE_BYTES {
+            share.reserve(expected as u32).await;
         }
     }
     Ok(bytes)
