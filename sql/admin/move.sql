@@ -148,8 +148,10 @@ DECLARE
     is_movable CONSTANT text := format($sql$CASE
         WHEN vtq._is_in_flight(m, $2) THEN false
         WHEN m.unique_key IS NULL THEN true
-        ELSE NOT vtq._is_superseded(m, %L) AND vtq._key_conflict(%L, m.unique_key, 'moved', NULL, m.unique_kind) IS NULL
-    END$sql$, queue, to_queue);
+        WHEN vtq._is_superseded(m, %L) THEN false
+        WHEN %s THEN vtq._key_conflict(%L, m.unique_key, 'moved', NULL, m.unique_kind) IS NULL
+        ELSE true
+    END$sql$, queue, vtq._may_conflict_sql(to_queue, 'm.unique_key'), to_queue);
     query text;
 BEGIN
     query := format($sql$

@@ -272,12 +272,12 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._taken_condition(queue text, to_queue text)
 RETURNS text
 LANGUAGE sql
-IMMUTABLE
+STABLE
 SET search_path = pg_catalog
 AS $$
     SELECT format(
-        '(CASE WHEN d.unique_key IS NOT NULL THEN vtq._key_conflict(%L, d.unique_key, %L, NULL, d.unique_kind) IS NOT NULL ELSE false END',
-        to_queue, vtq._redrive_origin(queue, to_queue)
+        '(CASE WHEN d.unique_key IS NULL THEN false WHEN %s THEN vtq._key_conflict(%L, d.unique_key, %L, NULL, d.unique_kind) IS NOT NULL ELSE false END',
+        vtq._may_conflict_sql(to_queue, 'd.unique_key'), to_queue, vtq._redrive_origin(queue, to_queue)
     ) || CASE WHEN queue = to_queue THEN format(' OR EXISTS (SELECT FROM vtq.%I AS m WHERE m.msg_id = d.msg_id OFFSET 0)', queue) ELSE '' END
         || ')'
 $$;

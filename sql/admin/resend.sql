@@ -37,10 +37,14 @@ BEGIN
         BEGIN
             sent := vtq._enqueue_stored(queue, format($sql$
                 SELECT to_jsonb(a) FROM vtq.%I AS a
-                WHERE a.msg_id = i.msg_id AND (a.unique_key IS NULL OR vtq._key_conflict(%L, a.unique_key, 'resent', NULL, a.unique_kind) IS NULL)
+                WHERE a.msg_id = i.msg_id AND CASE
+                    WHEN a.unique_key IS NULL THEN true
+                    WHEN %s THEN vtq._key_conflict(%L, a.unique_key, 'resent', NULL, a.unique_kind) IS NULL
+                    ELSE true
+                END
                 ORDER BY a.archived_at DESC
                 LIMIT 1
-            $sql$, queue || '_archive', queue), archived.ids, 'resent');
+            $sql$, queue || '_archive', vtq._may_conflict_sql(queue, 'a.unique_key'), queue), archived.ids, 'resent');
             EXIT;
         EXCEPTION WHEN unique_violation THEN
             -- Another session has taken a key since the check. The next round skips that message.

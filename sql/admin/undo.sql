@@ -94,12 +94,17 @@ BEGIN
                 SELECT ARRAY(
                     SELECT r.msg_id FROM vtq.%1$I AS r
                     WHERE r.act = $1 AND NOT EXISTS (SELECT FROM vtq.%2$I AS m WHERE m.msg_id = r.msg_id AND %3$s)
-                        AND CASE WHEN r.verb <> $3 THEN false WHEN $3 = 'cancel' THEN vtq._is_restorable($4, $1, r.msg_id, r.content) ELSE true END
+                        AND CASE
+                            WHEN r.verb <> $3 THEN false
+                            WHEN $3 = 'cancel' AND %4$s THEN vtq._is_restorable($4, $1, r.msg_id, r.content)
+                            ELSE true
+                        END
                     ORDER BY r.msg_id
                     LIMIT $2
                     FOR UPDATE SKIP LOCKED
                 )
-            $sql$, store, vtq._saved_from(queue, verb), CASE verb WHEN 'cancel' THEN 'NOT vtq._is_cancelled(m)' ELSE 'true' END)
+            $sql$, store, vtq._saved_from(queue, verb), CASE verb WHEN 'cancel' THEN 'NOT vtq._is_cancelled(m)' ELSE 'true' END,
+                vtq._may_conflict_sql(queue, $sql$(r.content ->> 'unique_key')$sql$, 'r.msg_id'))
             INTO ids USING act, vtq._undo_window(verb, qty), verb, queue;
             restored := CASE verb WHEN 'cancel' THEN vtq._undo_cancel(queue, act, ids, qty) ELSE vtq._undo_purge(queue, act, ids) END;
             IF vtq._may_have_steps() THEN

@@ -77,7 +77,7 @@ BEGIN
         outcome := sent.outcome;
     END IF;
     IF o.keep_result IS NOT NULL THEN
-        PERFORM vtq.request_result(o.queue, msg_id, o.keep_result);
+        PERFORM vtq._request_results(o.queue, ARRAY[msg_id], o.keep_result);
     END IF;
     RETURN NEXT;
 END;
@@ -97,6 +97,7 @@ $$;
 -- vtq._enqueue_descriptions: vtq.enqueue for any number of messages. Consecutive ones with the same options form one send.
 --   messages, returns, raises   as in vtq.enqueue
 --   defaults  an object
+-- If the first sends are short, the options probably differ throughout, and vtq._enqueue_plain may send the rest.
 CREATE OR REPLACE FUNCTION vtq._enqueue_descriptions(messages jsonb, defaults jsonb)
 RETURNS TABLE (place bigint, msg_id bigint, outcome text)
 LANGUAGE plpgsql
@@ -119,6 +120,7 @@ DECLARE
     -- The send that is being collected.
     options jsonb;
     first_place bigint := 1;
+    send_ct integer := 0;
     payloads jsonb[] := '{}';
     headers jsonb[] := '{}';
     unique_keys text[] := '{}';
@@ -158,6 +160,13 @@ BEGIN
                     options := options - unique_options;
                 END IF;
                 RETURN QUERY SELECT * FROM vtq._send_described(options, first_place, payloads, headers, unique_keys, group_keys, exclusive_keys);
+                send_ct := send_ct + 1;
+                IF send_ct = 4 AND position_ct <= 40 THEN
+                    IF vtq._are_plain_descriptions(messages, defaults, position_ct) THEN
+                        RETURN QUERY SELECT * FROM vtq._enqueue_plain(messages, defaults, position_ct);
+                        RETURN;
+                    END IF;
+                END IF;
                 first_place := position_ct;
                 options := NULL;
                 payloads := '{}';
@@ -240,7 +249,7 @@ BEGIN
         END IF;
     END IF;
     IF o.keep_result IS NOT NULL THEN
-        PERFORM vtq.request_result(o.queue, s.id, o.keep_result) FROM unnest(ids) AS s (id);
+        PERFORM vtq._request_results(o.queue, ids, o.keep_result) WHERE ids <> '{}';
     END IF;
     RETURN QUERY
     SELECT first_place + s.n - 1, s.id, coalesce(s.result, 'sent') FROM unnest(ids, outcomes) WITH ORDINALITY AS s (id, result, n);

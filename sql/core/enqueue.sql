@@ -2,7 +2,7 @@
 
 -- vtq._enqueue: puts messages into a queue.
 --   queue       queue name
---   messages    for new and scheduled, ready_at is the due time. Otherwise they are the rows as they were stored
+--   messages    for new, plain and scheduled, ready_at is the due time. Otherwise they are the rows as they were stored
 --   origin      see below
 --   from_queue  the queue that they come from, for redirected and moved
 --   due         when dead letters are due; null: now
@@ -16,6 +16,7 @@
 --
 --   origin      comes from                   msg_id  attempts  deadlines        due       position in its group
 --   new         a send                       new     none      as given         as given  its due time
+--   plain       a send, without keys         new     none      as given         as given
 --   scheduled   a schedule, without keys     new     none      as given         as given
 --   redriven    this queue's dead letters    kept    reset     dropped if past  due       its due time; first if paused
 --   redirected  other dead letters           new     none      dropped if past  due       its due time
@@ -41,7 +42,7 @@ AS $$
 DECLARE
     at timestamptz := clock_timestamp();
     enqueue text := vtq._per_queue_function(queue, 'enqueue_v2');
-    is_new boolean := origin IN ('new', 'scheduled');
+    is_new boolean := origin IN ('new', 'plain', 'scheduled');
     keeps_ids boolean := origin IN ('redriven', 'restored');
     setting vtq._queue;
     m vtq._message;
@@ -80,8 +81,8 @@ BEGIN
         has_awaited := has_awaited OR vtq._wants_result(m.is_awaited);
     END LOOP;
 
-    IF origin = 'scheduled' THEN
-        -- The grant fire covers only these columns, and the caller may run as the owner, who must not call a
+    IF origin IN ('plain', 'scheduled') THEN
+        -- The grants send and fire cover only these columns, and the caller may run as the owner, who must not call a
         -- per-queue function of another role.
         EXECUTE format($sql$
             WITH inserted AS (

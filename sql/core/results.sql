@@ -19,45 +19,61 @@ CREATE OR REPLACE FUNCTION vtq.request_result(queue text, msg_id bigint, keep in
 RETURNS bigint
 LANGUAGE plpgsql
 SET search_path = pg_catalog
-SET enable_seqscan = off
-SET jit = off
 AS $$
-#variable_conflict use_variable
-DECLARE
-    kept interval := coalesce(vtq._check_duration('keep', keep, interval '1 second', interval '365 days'), vtq._default_keep());
-    is_queued boolean;
 BEGIN
-    PERFORM vtq._setting(queue);
-    IF msg_id IS NULL THEN
-        RAISE EXCEPTION 'msg_id is null, but must be the ID that the send returned' USING ERRCODE = '22023';
-    END IF;
-    IF vtq._forwards() THEN
-        IF vtq_citus.request_result(queue, msg_id, kept) THEN
-            RETURN msg_id;
-        END IF;
-    END IF;
-    EXECUTE format($sql$
-        WITH marked AS (
-            UPDATE vtq.%1$I AS m
-            SET is_awaited = true, headers = vtq._awaited_headers(m.headers, true)
-            WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m) AND (vtq._wants_result(m.is_awaited) AND m.headers ? 'vtq_result') IS NOT TRUE
-        )
-        SELECT true FROM vtq.%1$I AS m WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m)
-    $sql$, queue) INTO is_queued USING msg_id;
-    IF is_queued THEN
-        INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at) VALUES (queue, msg_id, kept, clock_timestamp() + kept)
-        ON CONFLICT DO NOTHING;
-        IF NOT FOUND THEN
-            UPDATE vtq._writable_result AS r SET keep = kept, expires_at = clock_timestamp() + kept
-            WHERE r.queue = queue AND r.msg_id = msg_id AND r.keep < kept;
-        END IF;
-    END IF;
+    PERFORM vtq._request_results(queue, ARRAY[msg_id], keep);
     RETURN msg_id;
 END;
 $$;
 
 COMMENT ON FUNCTION vtq.request_result(text, bigint, interval)
     IS 'Asks for the result of a message, and returns its msg_id: vtq.request_result(''orders'', vtq.send(''orders'', ''{}'')).';
+
+-- vtq._request_results: vtq.request_result for several messages.
+CREATE OR REPLACE FUNCTION vtq._request_results(queue text, msg_ids bigint[], keep interval)
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    kept CONSTANT interval := coalesce(vtq._check_duration('keep', keep, interval '1 second', interval '365 days'), vtq._default_keep());
+    until CONSTANT timestamptz := clock_timestamp() + kept;
+    queued_ids bigint[];
+    added_ct integer;
+    queued_id bigint;
+BEGIN
+    PERFORM vtq._setting(queue);
+    IF array_position(msg_ids, NULL) IS NOT NULL THEN
+        RAISE EXCEPTION 'msg_id is null, but must be the ID that the send returned' USING ERRCODE = '22023';
+    END IF;
+    IF vtq._forwards() THEN
+        msg_ids := ARRAY(SELECT i.id FROM unnest(msg_ids) AS i (id) WHERE vtq_citus.request_result(queue, i.id, kept) IS NOT TRUE);
+    END IF;
+    EXECUTE format($sql$
+        WITH marked AS (
+            UPDATE vtq.%1$I AS m
+            SET is_awaited = true, headers = vtq._awaited_headers(m.headers, true)
+            WHERE m.msg_id = ANY ($1) AND NOT vtq._is_cancelled(m) AND (vtq._wants_result(m.is_awaited) AND m.headers ? 'vtq_result') IS NOT TRUE
+        )
+        SELECT ARRAY(SELECT m.msg_id FROM vtq.%1$I AS m WHERE m.msg_id = ANY ($1) AND NOT vtq._is_cancelled(m) ORDER BY m.msg_id)
+    $sql$, queue) INTO queued_ids USING msg_ids;
+    IF queued_ids = '{}' THEN
+        RETURN;
+    END IF;
+    INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at)
+    SELECT queue, i.id, kept, until FROM unnest(queued_ids) AS i (id)
+    ON CONFLICT DO NOTHING;
+    GET DIAGNOSTICS added_ct = ROW_COUNT;
+    IF added_ct < cardinality(queued_ids) THEN
+        FOREACH queued_id IN ARRAY queued_ids LOOP
+            UPDATE vtq._writable_result AS r SET keep = kept, expires_at = until WHERE r.queue = queue AND r.msg_id = queued_id AND r.keep < kept;
+        END LOOP;
+    END IF;
+END;
+$$;
 
 -- vtq.ack_with_result: acknowledges one message, and stores its result if one was requested.
 --   queue, msg_id, read_ct   the lease
@@ -315,9 +331,10 @@ DECLARE
         ELSE new_state
     END;
     causes jsonb;
-    -- If the table was empty at its last vacuum, the planner uses the index for a range of IDs, but not for a list.
-    first_id CONSTANT bigint := (SELECT min(i.id) FROM unnest(msg_ids) AS i (id));
-    last_id CONSTANT bigint := (SELECT max(i.id) FROM unnest(msg_ids) AS i (id));
+    sorted_ids CONSTANT bigint[] := ARRAY(SELECT i.id FROM unnest(msg_ids) AS i (id) ORDER BY i.id);
+    chunk bigint[];
+    first_id bigint;
+    last_id bigint;
     locked_ct integer;
     watched_ids bigint[];
 BEGIN
@@ -334,25 +351,32 @@ BEGIN
         $sql$, queue || '_dlq') INTO causes USING msg_ids;
     END IF;
     PERFORM vtq._end_child_rows(queue, msg_ids, new_state, sentence, causes);
-    PERFORM FROM vtq._writable_result AS r
-    WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) AND r.msg_id BETWEEN first_id AND last_id
-    ORDER BY r.msg_id FOR NO KEY UPDATE;
-    GET DIAGNOSTICS locked_ct = ROW_COUNT;
-    IF locked_ct < cardinality(msg_ids) THEN
-        INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at)
-        SELECT _end_results.queue, u.msg_id, vtq._default_keep(), at + vtq._default_keep() FROM unnest(msg_ids) AS u (msg_id) ORDER BY u.msg_id
-        ON CONFLICT DO NOTHING;
-    END IF;
-    WITH ended AS (
-        UPDATE vtq._writable_result AS r
-        SET expires_at = at + r.keep, ended_at = at, result = NULL,
-            state = CASE WHEN causes ? r.msg_id::text THEN 'dead' ELSE new_state END, error = coalesce(causes ->> r.msg_id::text, sentence),
-            last_error = CASE WHEN causes ? r.msg_id::text THEN vtq._dead_letter_error(r.queue, r.msg_id) END
-        WHERE r.queue = _end_results.queue AND r.msg_id = ANY (msg_ids) AND r.msg_id BETWEEN first_id AND last_id
-            AND (r.state = 'dead' AND new_state = 'purged') IS NOT TRUE
-        RETURNING r.msg_id, r.watched_until
-    )
-    SELECT array_agg(e.msg_id) INTO watched_ids FROM ended AS e WHERE e.watched_until > at;
+    -- If the table was empty at its last vacuum, the planner uses the index for a range of IDs, but not for a list. It then searches the
+    -- list for each row, so the lists are kept short.
+    FOR place IN 1..cardinality(sorted_ids) BY 200 LOOP
+        chunk := sorted_ids[place:place + 199];
+        first_id := chunk[1];
+        last_id := chunk[cardinality(chunk)];
+        PERFORM FROM vtq._writable_result AS r
+        WHERE r.queue = _end_results.queue AND r.msg_id = ANY (chunk) AND r.msg_id BETWEEN first_id AND last_id
+        ORDER BY r.msg_id FOR NO KEY UPDATE;
+        GET DIAGNOSTICS locked_ct = ROW_COUNT;
+        IF locked_ct < cardinality(chunk) THEN
+            INSERT INTO vtq._insertable_result (queue, msg_id, keep, expires_at)
+            SELECT _end_results.queue, u.msg_id, vtq._default_keep(), at + vtq._default_keep() FROM unnest(chunk) AS u (msg_id) ORDER BY u.msg_id
+            ON CONFLICT DO NOTHING;
+        END IF;
+        WITH ended AS (
+            UPDATE vtq._writable_result AS r
+            SET expires_at = at + r.keep, ended_at = at, result = NULL,
+                state = CASE WHEN causes ? r.msg_id::text THEN 'dead' ELSE new_state END, error = coalesce(causes ->> r.msg_id::text, sentence),
+                last_error = CASE WHEN causes ? r.msg_id::text THEN vtq._dead_letter_error(r.queue, r.msg_id) END
+            WHERE r.queue = _end_results.queue AND r.msg_id = ANY (chunk) AND r.msg_id BETWEEN first_id AND last_id
+                AND (r.state = 'dead' AND new_state = 'purged') IS NOT TRUE
+            RETURNING r.msg_id, r.watched_until
+        )
+        SELECT watched_ids || array_agg(e.msg_id) INTO watched_ids FROM ended AS e WHERE e.watched_until > at;
+    END LOOP;
     IF watched_ids IS NOT NULL THEN
         PERFORM vtq._notify_waiters(queue, watched_ids);
     END IF;

@@ -48,6 +48,12 @@ DECLARE
     kinds text[];
     tried_id bigint;
     ids bigint[];
+    -- For each message that is certain to be skipped, the one that has its key.
+    holder_ids bigint[];
+    -- For each replacement that a later one overwrites, the position of the first message with its key.
+    first_places integer[];
+    -- The message that has each one's payload, unless it was skipped.
+    written_ids bigint[] := '{}';
     is_reordered boolean := false;
     has_postponed boolean := false;
     -- The messages that follow a postponed one, and their new due times.
@@ -129,12 +135,26 @@ BEGIN
         superseded := vtq._free_keys_v2(queue, unique_keys, kinds, conflict_action, messages, headers, delay, max_wait);
     END IF;
     ids := vtq._enqueue(queue, drafts, 'new', kinds => kinds, is_replacement => conflict_action = 'replace');
+    -- A member of a batch must wait for the holder of its key, so it is always handled by itself.
+    IF cardinality(drafts) > 1 AND batch_ids IS NULL AND num_nulls(VARIADIC ids) > 1 THEN
+        IF conflict_action = 'skip' THEN
+            holder_ids := vtq._certain_holders(queue, unique_keys, kinds, ids);
+        ELSIF conflict_action = 'replace' THEN
+            first_places := vtq._overwritten_places(unique_keys, kinds);
+        END IF;
+    END IF;
     FOR i IN 1..cardinality(drafts) LOOP
         place := i;
         msg_id := ids[i];
         outcome := 'sent';
         tried_id := NULL;
-        IF msg_id IS NOT NULL AND superseded ? i::text THEN
+        IF holder_ids[i] IS NOT NULL THEN
+            msg_id := holder_ids[i];
+            outcome := 'skipped';
+        ELSIF msg_id IS NULL AND written_ids[first_places[i]] IS NOT NULL THEN
+            msg_id := written_ids[first_places[i]];
+            outcome := 'replaced';
+        ELSIF msg_id IS NOT NULL AND superseded ? i::text THEN
             outcome := 'superseded';
             PERFORM vtq._supersede(queue, (superseded ->> i::text)::bigint, msg_id);
         END IF;
@@ -165,6 +185,9 @@ BEGIN
             ids[i] := msg_id;
             is_reordered := is_reordered OR m.group_key IS NOT NULL AND i < cardinality(drafts);
         END LOOP;
+        IF first_places IS NOT NULL THEN
+            written_ids[i] := CASE WHEN outcome <> 'skipped' THEN msg_id END;
+        END IF;
         IF outcome = 'replaced' THEN
             has_postponed := delay IS NOT NULL;
         ELSIF has_postponed AND outcome <> 'skipped' AND drafts[i].group_key IS NOT NULL THEN
@@ -199,6 +222,49 @@ COMMENT ON FUNCTION vtq.send_batch_report(
     text, interval, text[], text[], text
 )
     IS 'Like vtq.send_batch, but also returns each message''s outcome: sent, superseded, skipped or replaced.';
+
+-- vtq._certain_holders: for each message that was not inserted, the holder of its key if vtq._keeps_key accepts that; otherwise null.
+--   keys, kinds, msg_ids   of the messages, paired by position
+--   index    _<queue>_held
+CREATE OR REPLACE FUNCTION vtq._certain_holders(queue text, keys text[], kinds text[], msg_ids bigint[])
+RETURNS bigint[]
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off
+SET jit = off
+AS $$
+DECLARE
+    holder_ids bigint[];
+BEGIN
+    EXECUTE format($sql$
+        SELECT array_agg(CASE WHEN k.msg_id IS NULL THEN (
+            SELECT CASE WHEN vtq._keeps_key(m) THEN m.msg_id END FROM vtq.%I AS m
+            WHERE m.unique_key = k.key AND vtq._holds_key(m) AND vtq._kinds_conflict(m.unique_kind, k.kind)
+            LIMIT 1
+        ) END)
+        FROM unnest($1, $2, $3) AS k (key, kind, msg_id)
+    $sql$, queue) INTO holder_ids USING keys, kinds, msg_ids;
+    RETURN holder_ids;
+END;
+$$;
+
+-- vtq._overwritten_places: for each message of a bulk replace that lies between two others with its key, the position of the first.
+--   keys, kinds   of the messages, paired by position. A key that is sent with several kinds is left out
+-- Writing such a message would only add a row version, which each later update of that row has to pass.
+CREATE OR REPLACE FUNCTION vtq._overwritten_places(keys text[], kinds text[])
+RETURNS integer[]
+LANGUAGE sql
+IMMUTABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT array_agg(CASE WHEN k.has_one_kind AND k.n > k.first_n AND k.n < k.last_n THEN k.first_n::integer END ORDER BY k.n)
+    FROM (
+        SELECT u.n, min(u.n) OVER same_key AS first_n, max(u.n) OVER same_key AS last_n,
+            u.key IS NOT NULL AND min(coalesce(u.kind, '')) OVER same_key = max(coalesce(u.kind, '')) OVER same_key AS has_one_kind
+        FROM unnest($1, $2) WITH ORDINALITY AS u (key, kind, n)
+        WINDOW same_key AS (PARTITION BY u.key)
+    ) AS k
+$$;
 
 -- vtq._forwards: whether this database is a Citus node with the front end, examples/citus/front.sql.
 -- A plain SQL expression without SET, so that the planner inlines it.

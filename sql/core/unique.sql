@@ -416,6 +416,27 @@ BEGIN
 END;
 $$;
 
+-- vtq._may_conflict_sql: a condition that is false for most keys without a vtq._key_conflict, and that needs no plan for each row.
+--   queue    the queue that the messages enter
+--   key, own_id   SQL for the arguments of that function
+--   returns  SQL; 'true' for a role that may not read the tables, which it needs only for messages with a key
+CREATE OR REPLACE FUNCTION vtq._may_conflict_sql(queue text, key text, own_id text DEFAULT 'NULL')
+RETURNS text
+LANGUAGE sql
+STABLE
+SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT CASE WHEN has_table_privilege(to_regclass(format('vtq.%I', $1)), 'SELECT') AND has_table_privilege('vtq._taken', 'SELECT') THEN format($sql$(
+        (SELECT true FROM vtq.%1$I AS held WHERE held.unique_key = %2$s AND vtq._holds_key(held) LIMIT 1)
+        OR (SELECT true FROM vtq.%1$I AS released WHERE released.unique_key = %2$s AND released.is_key_free LIMIT 1)
+        OR (
+            SELECT true FROM vtq._taken AS taken
+            WHERE taken.queue = %1$L AND taken.unique_key = %2$s AND (taken.until > statement_timestamp() OR taken.msg_id > %3$s)
+            LIMIT 1
+        )
+    ) IS TRUE$sql$, $1, $2, $3) ELSE 'true' END
+$$;
+
 -- vtq._check_reentered_keys: checks stored messages for conflicts again, now that they hold their unique keys.
 --   queue, origin   as in vtq._enqueue
 --   keys, msg_ids, kinds   of the messages, paired by position; nulls are ignored

@@ -51,14 +51,16 @@ $$;
 --   returns  the rule as text, or null if the value is valid
 CREATE OR REPLACE FUNCTION vtq._number_violation(value jsonb, lowest numeric, highest numeric)
 RETURNS text
-LANGUAGE sql
+LANGUAGE plpgsql
 IMMUTABLE
 SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT CASE
+BEGIN
+    RETURN CASE
         WHEN jsonb_typeof(value) = 'number' AND (value #>> '{}')::numeric BETWEEN lowest AND highest THEN NULL
         ELSE format('a number from %s to %s', lowest, highest)
-    END
+    END;
+END;
 $$;
 
 -- vtq._check_duration: validates a duration and converts it to a fixed number of seconds.

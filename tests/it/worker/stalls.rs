@@ -21,7 +21,7 @@ async fn lock_on_the_next_message_of_a_key_delays_only_that_key() {
             .await
             .unwrap();
         let gate = Arc::new(Semaphore::new(0));
-        let worker = f.start(gated(gate.clone()), |builder| builder.poll_interval(Duration::from_secs(3600)));
+        let worker = f.start(gated(gate.clone()), |builder| builder);
         until("the first run", async || f.number("SELECT count(*) FROM vtq.q WHERE read_ct > 0").await == 1)
             .await;
         let sender = f.db.client().await;

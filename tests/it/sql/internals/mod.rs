@@ -14,6 +14,8 @@ mod bounds;
 #[cfg(feature = "all-tests")]
 mod breaker;
 #[cfg(feature = "all-tests")]
+mod bulk_costs;
+#[cfg(feature = "all-tests")]
 mod cancel_by_payload;
 #[cfg(feature = "all-tests")]
 mod causes_of_real_errors;
