@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `planner.rs` | Which queues are read or checked, and when? |
 //! | `fetcher.rs` | What does a round do, and how many messages does it take? |
+//! | `flight.rs` | Which reads share a round trip? |
 //! | `signals.rs` | How does the worker ask for notifications, and send hints to other workers? |
 //! | `check.rs` | Which queues have work? |
 //! | `lookahead.rs` | When does a read need no check? |
@@ -20,6 +21,7 @@ mod accept;
 mod check;
 mod discover;
 mod fetcher;
+mod flight;
 mod lookahead;
 mod once;
 mod order;

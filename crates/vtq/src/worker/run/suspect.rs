@@ -191,7 +191,7 @@ async fn release_others_on(other: &Shared) {
 /// Releases all waiting messages except the suspect, and returns their leases.
 async fn release_waiting(shared: &Shared, suspect: Option<&AttemptRecord>) -> Vec<AttemptRecord> {
     // Wait for a claim in progress, so that its messages are released too. The next claim begins when the gate reopens.
-    drop(shared.claiming.lock().await);
+    drop(shared.claiming.write().await);
     shared.release_waiting(suspect, "made way for a suspect")
 }
 
@@ -227,7 +227,7 @@ mod tests {
     async fn messages_of_a_claim_in_progress_are_released_before_a_suspect_starts() {
         let (shared, mut reports) = Shared::example();
         let suspect = shared.hold(HeldDelivery::example(1));
-        let claiming = shared.claiming.lock().await;
+        let claiming = shared.claiming.read().await;
         let way = tokio::spawn({
             let shared = shared.clone();
             async move {

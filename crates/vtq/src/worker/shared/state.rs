@@ -79,8 +79,8 @@ pub(crate) struct Shared {
     /// Held by the part of the worker that waits to reconnect. The parts take turns, so that they do not all keep
     /// trying an unreachable server.
     pub(crate) connecting: tokio::sync::Mutex<()>,
-    /// Held by the fetcher from the start of a claim until its messages are in `deliveries`.
-    pub(crate) claiming: tokio::sync::Mutex<()>,
+    /// Each claim shares it from its start until its messages are in `deliveries`.
+    pub(crate) claiming: tokio::sync::RwLock<()>,
     /// The engine's totals so far.
     tally: Mutex<Stopped>,
     /// The statistics that have not been sent to the database yet.
@@ -166,7 +166,7 @@ impl Shared {
             gate: Arc::default(),
             shard: None,
             connecting: tokio::sync::Mutex::default(),
-            claiming: tokio::sync::Mutex::default(),
+            claiming: tokio::sync::RwLock::default(),
             tally: Mutex::default(),
             last_claim: Mutex::default(),
             last_trace_warning: Mutex::default(),
