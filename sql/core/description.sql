@@ -38,7 +38,7 @@ BEGIN
     place := 1;
     outcome := 'sent';
     -- The server prepares each expression again in every transaction, so a job without options passes very few.
-    IF fields - '{queue,kind}'::text[] = '{}' THEN
+    IF fields - '{queue,kind}'::text[] = ANY (ARRAY['{}', '{"headers": {}}']::jsonb[]) THEN
         send := to_regproc(vtq._per_queue_function(fields ->> 'queue', 'send'));
         IF send IS NOT NULL AND jsonb_typeof(fields -> 'queue') = 'string' AND vtq._is_kind(fields -> 'kind') THEN
             EXECUTE 'SELECT ' || send || '($1, $2, NULL, NULL, NULL, NULL, NULL, NULL)' INTO msg_id
