@@ -4,7 +4,7 @@ use tokio_postgres::AsyncMessage;
 
 use crate::sql::session::{Session, buffers};
 
-const COUNT: i64 = 500;
+const COUNT: i64 = 1000;
 
 /// Runs a statement, and checks how often the server has planned one.
 async fn run_cheaply(s: &Session, sql: &str) {
@@ -15,7 +15,7 @@ async fn run_cheaply(s: &Session, sql: &str) {
     session.run(sql).await;
     let is_planning = |message: &AsyncMessage| matches!(message, AsyncMessage::Notice(notice) if notice.message() == "PLANNER STATISTICS");
     let planning_ct = std::iter::from_fn(|| notices.try_recv().ok()).filter(is_planning).count();
-    assert!((1..250).contains(&planning_ct), "{planning_ct} plannings: {sql}");
+    assert!((1..500).contains(&planning_ct), "{planning_ct} plannings: {sql}");
 }
 
 /// A call of `vtq.enqueue` whose message `n` has the payload `n` and these keys.
