@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use vtq::QueueOptions;
-use vtq::worker::handler_fn;
+use vtq::worker::{Capsule, WorkerEvent, handler_fn};
 
 use super::{Fixture, gated, until};
 
@@ -80,4 +80,34 @@ async fn claim_ends_at_a_large_payload_beyond_the_free_slots() {
     let claim = r#"SELECT count(*) FROM vtq."_q.claim_quickly"('1 min', 100, NULL, NULL, 1, 3, NULL, 5, NULL, false)"#;
 
     assert_eq!(f.number(claim).await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queues_that_are_notified_together_run_beside_locked_ones() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    let create =
+        r#"SELECT count(vtq.create_queue('t' || n, '{"max_attempts": 1}')) FROM generate_series(1, 8) AS n"#;
+    f.number(create).await;
+    let pool = |n| Capsule::new([format!("t{n}")], handler_fn(|_, _| async {}));
+    let worker =
+        f.start_custom(|builder| (1..=8).map(pool).fold(builder, |builder, pool| builder.capsule(pool)));
+    until("the worker to sleep", async || {
+        worker.events.count(|event| matches!(event, WorkerEvent::Asleep)) > 0
+    })
+    .await;
+    let archived = |queues: &[u8]| {
+        let counts: Vec<_> =
+            queues.iter().map(|n| format!("(SELECT count(*) FROM vtq.t{n}_archive)")).collect();
+        format!("SELECT {}", counts.join(" + "))
+    };
+    let locker = f.db.client().await;
+
+    let send = "BEGIN; SELECT vtq.send('t' || n, '1', group_key => 'g') FROM generate_series(1, 8) AS n;
+        COMMIT AND CHAIN; LOCK TABLE vtq.t2, vtq.t4, vtq.t6";
+    locker.batch_execute(send).await.unwrap();
+
+    until("the other queues", async || f.number(&archived(&[1, 3, 5, 7, 8])).await == 5).await;
+    locker.batch_execute("ROLLBACK").await.unwrap();
+    until("the locked queues", async || f.number(&archived(&[2, 4, 6])).await == 3).await;
+    assert_eq!(worker.stop().await.done, 8);
 }

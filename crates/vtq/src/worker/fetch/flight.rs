@@ -8,28 +8,44 @@ use std::time::Instant;
 
 use futures_util::future::join_all;
 
+use crate::client::CachingClient;
 use crate::worker::fetch::fetcher::Fetcher;
 use crate::worker::fetch::planner::Read;
+use crate::worker::fetch::reader::Travel;
 
 /// The fewest messages that a read asks for if it shares its pool. With one, each message would look like a backlog.
 const MIN_SHARE: usize = 2;
+/// This limits how long locked queues can delay the others.
+const MAX_SEATS: usize = 25;
 
 /// A read, and how many messages it may take.
 type Seat = (Read, usize);
 
+/// What the flights of a round have done.
+#[derive(Default)]
+pub(super) struct Flights {
+    /// The number of messages.
+    pub(super) found: usize,
+    /// The queues that have had a seat.
+    seated: HashSet<usize>,
+    /// Those that this round need not read again. The others, such as locked ones, are read alone.
+    pub(super) answered: HashSet<usize>,
+}
+
 impl Fetcher<'_> {
-    /// Sends flights while several reads can join one. Returns the number of messages, and the queues that were read.
-    pub(super) async fn fly(&mut self) -> (usize, HashSet<usize>) {
-        let (mut found, mut flown) = (0, HashSet::new());
-        while self.seats(&flown).len() > 1 && !self.shared.stop.is_cancelled() {
-            let Some(flight_found) = self.send_flight(&mut flown).await else { break };
-            found += flight_found;
+    /// Sends flights while several reads can join one.
+    pub(super) async fn fly(&mut self) -> Flights {
+        let mut flights = Flights::default();
+        while self.seats(&flights.seated).len() > 1 && !self.shared.stop.is_cancelled() {
+            self.session.close_if_large();
+            let Some(client) = self.connect().await else { break };
+            self.send_flight(&client, &mut flights).await;
         }
-        (found, flown)
+        flights
     }
 
     /// Divides the free capacity among the due reads that can join a flight.
-    fn seats(&self, flown: &HashSet<usize>) -> Vec<Seat> {
+    fn seats(&self, seated: &HashSet<usize>) -> Vec<Seat> {
         let rank = |read: &Read| self.shared.queues[read.queue].source.rank;
         let can_join = |read: &Read| {
             !read.is_in_series
@@ -41,7 +57,7 @@ impl Fetcher<'_> {
         for capsule in self.capsules_in_turn() {
             let mut reads = self.planner.due_reads(self.orders[capsule].queues(), Instant::now());
             let has_one_rank = reads.first().map(rank) == reads.last().map(rank);
-            reads.retain(|read| !flown.contains(&read.queue));
+            reads.retain(|read| !seated.contains(&read.queue));
             if reads.is_empty() || !has_one_rank || !reads.iter().all(can_join) {
                 continue;
             }
@@ -54,22 +70,20 @@ impl Fetcher<'_> {
             free_process_ct -= share * reads.len();
             seats.extend(reads.into_iter().map(|read| (read, share)));
         }
+        seats.truncate(MAX_SEATS);
         seats
     }
 
-    /// Returns the number of messages, or `None` if there is no connection.
-    async fn send_flight(&mut self, flown: &mut HashSet<usize>) -> Option<usize> {
-        self.session.close_if_large();
-        let client = self.connect().await?;
+    async fn send_flight(&mut self, client: &CachingClient, flights: &mut Flights) {
         self.note_try();
         // After an outage, the reads begin with renewals, and can no longer join.
-        let seats = self.seats(flown);
-        flown.extend(seats.iter().map(|(read, _)| read.queue));
+        let seats = self.seats(&flights.seated);
+        flights.seated.extend(seats.iter().map(|(read, _)| read.queue));
         let mut readers: Vec<_> = self.readers.iter_mut().map(Some).collect();
         let mut claims = Vec::new();
         for &(read, room) in &seats {
             let reader = readers[read.queue].take().expect("a queue has one seat");
-            claims.push(reader.read(&self.session, &client, read, room));
+            claims.push(reader.read(&self.session, client, read, room, Travel::InFlight));
         }
         let answers = join_all(claims).await;
 
@@ -85,12 +99,15 @@ impl Fetcher<'_> {
             }
         }
         for &(read, report) in &reports {
+            flights.found += report.found;
+            flights.answered.insert(read.queue);
             self.after_read(read, report);
             if report.found > 0 {
                 self.pass_turn(read.queue);
             }
         }
         for (queue, error) in errors {
+            flights.answered.insert(queue);
             self.back_off(queue, error).await;
             if self.session.open().is_none() {
                 // The other errors belong to the same outage.
@@ -100,6 +117,5 @@ impl Fetcher<'_> {
         for &(read, report) in &reports {
             self.sweep_if_due(read, report).await;
         }
-        Some(reports.iter().map(|(_, report)| report.found).sum())
     }
 }
