@@ -83,15 +83,15 @@ async fn read_body(request: Request) -> Result<Vec<u8>, Problem> {
     if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
         return Err(too_large());
     }
-    let expected = body.size_hint().exact().unwrap_or(MAX_BODY_BYTES as u64);
     while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
         let frame =
             frame.map_err(|error| Problem::invalid(format!("the body could not be read: {error}")))?;
-        bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
+        let data = frame.into_data().unwrap_or_default();
+        bytes.extend_from_slice(&data);
         if bytes.len() > MAX_BODY_BYTES {
             return Err(too_large());
         } else if bytes.len() > FREE_BYTES {
-            share.reserve(expected as u32).await;
+            share.grow(data.len() as u32).await;
         }
     }
     Ok(bytes)
