@@ -21,7 +21,7 @@ BEGIN
 END;
 $$;
 
--- vtq._enqueue_plain: checks each message from a position on, and then sends those of each queue with one statement.
+-- vtq._enqueue_plain: checks each message from a position on, and then sends them with one statement for each queue.
 --   messages, defaults, returns, raises   as in vtq._enqueue_descriptions
 CREATE OR REPLACE FUNCTION vtq._enqueue_plain(messages jsonb, defaults jsonb, first_place bigint)
 RETURNS TABLE (place bigint, msg_id bigint, outcome text)

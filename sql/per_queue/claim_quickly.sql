@@ -91,9 +91,11 @@ BEGIN
     is_locking := NOT setting.is_alone;
     WHILE is_plain AND wanted > 0 AND i <= cardinality(setting.priorities) LOOP
         IF is_locking THEN
-            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at, array_agg(p.attempts_left) AS attempts_left INTO picked
+            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at, array_agg(p.attempts_left) AS attempts_left, sum(p.bytes) AS bytes
+            INTO picked
             FROM (
-                SELECT m.ctid, m.ready_at, vtq._attempts_left(m, setting.max_attempts, max_unstarted) AS attempts_left
+                SELECT m.ctid, m.ready_at, vtq._attempts_left(m, setting.max_attempts, max_unstarted) AS attempts_left,
+                    CASE WHEN free_slots IS NOT NULL THEN vtq._payload_bytes(m.message) END AS bytes
                 FROM vtq."QUEUE" AS m
                 WHERE vtq._is_next_in_line(m, setting.priorities[i], started, after_ready_at[i], after_msg_id[i], started)
                     AND vtq._is_deliverable(m, 'QUEUE', setting.max_attempts, started)
@@ -102,9 +104,11 @@ BEGIN
                 FOR UPDATE SKIP LOCKED
             ) AS p;
         ELSE
-            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at, array_agg(p.attempts_left) AS attempts_left INTO picked
+            SELECT array_agg(p.ctid) AS tids, max(p.ready_at) AS last_at, array_agg(p.attempts_left) AS attempts_left, sum(p.bytes) AS bytes
+            INTO picked
             FROM (
-                SELECT m.ctid, m.ready_at, vtq._attempts_left(m, setting.max_attempts, max_unstarted) AS attempts_left
+                SELECT m.ctid, m.ready_at, vtq._attempts_left(m, setting.max_attempts, max_unstarted) AS attempts_left,
+                    CASE WHEN free_slots IS NOT NULL THEN vtq._payload_bytes(m.message) END AS bytes
                 FROM vtq."QUEUE" AS m
                 WHERE vtq._is_next_in_line(m, setting.priorities[i], started, after_ready_at[i], after_msg_id[i], started)
                     AND vtq._is_deliverable(m, 'QUEUE', setting.max_attempts, started)
@@ -118,7 +122,8 @@ BEGIN
         END IF;
         -- The update below may skip messages and lease them later, so any of them could get the last place. If one could end
         -- the prefetch from there, the read takes over. Otherwise the skipped ones would stay behind the read position.
-        is_plain := vtq._end_of_prefetch(picked.attempts_left, qty, free_slots, near_qty) IS NULL;
+        is_plain := vtq._end_of_prefetch(picked.attempts_left, qty, free_slots, near_qty) IS NULL
+            AND (picked.bytes > vtq._max_prefetch_bytes()) IS NOT TRUE;
         EXIT WHEN NOT is_plain;
         -- The front moves in steps, so that a small read need not write it. Two workers may move it back a little, which
         -- does no harm.

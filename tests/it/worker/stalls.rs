@@ -71,17 +71,6 @@ async fn payload_that_the_server_cannot_print_becomes_a_dead_letter() {
     worker.stop().await;
 }
 
-#[tokio::test]
-async fn claim_ends_at_a_large_payload_beyond_the_free_slots() {
-    let f = Fixture::new(QueueOptions::new()).await;
-    let sizes = "unnest('{10000,2000000,10000,2000000,10000}'::integer[]) AS size";
-    f.number(&format!("SELECT count(vtq.send('q', to_jsonb(repeat('a', size)))) FROM {sizes}")).await;
-
-    let claim = r#"SELECT count(*) FROM vtq."_q.claim_quickly"('1 min', 100, NULL, NULL, 1, 3, NULL, 5, NULL, false)"#;
-
-    assert_eq!(f.number(claim).await, 4);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn queues_that_are_notified_together_run_beside_locked_ones() {
     let f = Fixture::new(QueueOptions::new()).await;
@@ -110,4 +99,18 @@ async fn queues_that_are_notified_together_run_beside_locked_ones() {
     locker.batch_execute("ROLLBACK").await.unwrap();
     until("the locked queues", async || f.number(&archived(&[2, 4, 6])).await == 3).await;
     assert_eq!(worker.stop().await.done, 8);
+}
+
+#[tokio::test]
+async fn claim_ends_at_a_size_once_the_free_slots_are_filled() {
+    let f = Fixture::new(QueueOptions::new()).await;
+    f.number("SELECT count(vtq.send('q', to_jsonb(repeat('a', 2 << 20)))) FROM generate_series(1, 40)").await;
+    let claim = |free_slots| {
+        format!(
+            r#"SELECT count(*) FROM vtq."_q.claim_quickly"('1 min', 100, NULL, NULL, 1, {free_slots}, NULL, 5, NULL, false)"#
+        )
+    };
+
+    assert_eq!(f.number(&claim(3)).await, 16);
+    assert_eq!(f.number(&claim(20)).await, 20);
 }
