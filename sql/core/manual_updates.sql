@@ -1,7 +1,7 @@
 -- Rejects an UPDATE by hand that sets the vt of a delayed message, and would have no effect.
 
 -- vtq._create_vt_check: creates a queue's trigger check_vt, if it is missing and the caller owns the table.
--- The functions of vtq set search_path, and so skip the check.
+-- The functions of vtq set search_path, and so skip the check. The server parses the condition for each statement, so it is short.
 CREATE OR REPLACE FUNCTION vtq._create_vt_check(queue text)
 RETURNS void
 LANGUAGE plpgsql
@@ -16,7 +16,7 @@ BEGIN
         EXECUTE format(
             $sql$
                 CREATE TRIGGER check_vt AFTER UPDATE OF vt ON vtq.%I FOR EACH STATEMENT
-                WHEN (NOT starts_with(current_setting('search_path'), 'pg_catalog')) EXECUTE FUNCTION vtq._check_vt()
+                WHEN (current_schema() <> 'pg_catalog') EXECUTE FUNCTION vtq._check_vt()
             $sql$, queue
         );
     END IF;
