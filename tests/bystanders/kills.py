@@ -101,7 +101,7 @@ def dead_letters(db: psycopg.Connection) -> list[str]:
     """Ends the leases of a killed worker, and returns the names of the dead letters."""
     others = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend' OFFSET 1"
     until("the worker's sessions to end", lambda: db.execute(others).rowcount == 0)
-    db.execute("UPDATE vtq.busy SET vt = now() WHERE vt > now()")
+    db.execute("UPDATE vtq.busy SET vt = now() WHERE vt > now() AND ready_at <= now()")
     db.execute("SELECT vtq.sweep('busy')")
     return [name for (name,) in db.execute("SELECT message ->> 'name' FROM vtq.busy_dlq")]
 

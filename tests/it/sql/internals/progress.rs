@@ -83,6 +83,8 @@ async fn suspensions_outweigh_failures_as_successes_do() {
 async fn setting_vt_leaves_the_list_and_explain_in_agreement() {
     let s = Session::with_queue("{}").await;
 
+    // Earlier releases accepted this statement.
+    s.run("ALTER TABLE vtq.q DISABLE TRIGGER check_vt").await;
     s.run("SELECT vtq.send('q', '1', delay => '1 day'); UPDATE vtq.q SET vt = now()").await;
 
     let sql = "SELECT f.state, e ->> 'state' AS explained, e::text ~ 'vtq retry q/1' AS names_retry,
