@@ -9,7 +9,7 @@ use std::time::Instant;
 use futures_util::future::join_all;
 
 use crate::client::CachingClient;
-use crate::worker::fetch::fetcher::Fetcher;
+use crate::worker::fetch::fetcher::{Fetcher, Flights};
 use crate::worker::fetch::planner::Read;
 use crate::worker::fetch::reader::Travel;
 
@@ -20,17 +20,6 @@ const MAX_SEATS: usize = 25;
 
 /// A read, and how many messages it may take.
 type Seat = (Read, usize);
-
-/// What the flights of a round have done.
-#[derive(Default)]
-pub(super) struct Flights {
-    /// The number of messages.
-    pub(super) found: usize,
-    /// The queues that have had a seat.
-    seated: HashSet<usize>,
-    /// Those that this round need not read again. The others, such as locked ones, are read alone.
-    pub(super) answered: HashSet<usize>,
-}
 
 impl Fetcher<'_> {
     /// Sends flights while several reads can join one.
