@@ -138,6 +138,15 @@ EXCEPTION WHEN insufficient_privilege THEN
 END;
 $$;
 
+-- vtq._may_have_floors: whether a search at this time should look for floors.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._may_have_floors(at timestamptz)
+RETURNS boolean LANGUAGE sql
+AS $$
+    SELECT has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT')
+        AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', at)
+$$;
+
 -- vtq._announce_floors: makes reads look for floors.
 --   until    for how long, roughly; null ends it. Another queue's next mark then announces its floors again
 --   writes   vtq._floors_until

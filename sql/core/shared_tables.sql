@@ -203,6 +203,10 @@ BEGIN
                     "privileges": ["SELECT"]
                 },
                 {
+                    "to": ["send_unique", "work", "operate", "read", "batch"], "on": "_step_totals",
+                    "privileges": ["SELECT"]
+                },
+                {
                     "to": ["send_unique", "work", "operate"], "on": "_writable_step",
                     "privileges": ["SELECT", "UPDATE", "DELETE"]
                 },

@@ -22,8 +22,7 @@ DECLARE
     paused jsonb := '{}';
     is_pause_unknown boolean := false;
     -- Where the lanes and the arrivals begin: see sql/core/floors.sql.
-    may_have_floors boolean := has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT')
-        AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', at);
+    may_have_floors boolean := vtq._may_have_floors(at);
     after_places bigint[];
     after_ids bigint[];
     floor_at timestamptz;

@@ -47,8 +47,7 @@ BEGIN
         (q.paused_until > started) IS NOT TRUE AND num_nonnulls(q.max_in_flight, q.rate_limit) = 0 AS is_open,
         -- Null: the search has to begin at a floor.
         CASE
-            WHEN has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', started)
-            THEN NULL
+            WHEN vtq._may_have_floors(started) THEN NULL
             ELSE EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started)
         END AS has_arrivals,
         -- A queue has one front, so only a queue with one priority uses it. Null: it is not used.

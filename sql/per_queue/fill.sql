@@ -18,7 +18,7 @@ DECLARE
     after_ids bigint[];
     vacant record;
 BEGIN
-    IF has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', clock_timestamp()) THEN
+    IF vtq._may_have_floors(clock_timestamp()) THEN
         SELECT s.after_places, s.after_ids INTO after_places, after_ids FROM vtq."_QUEUE.lane_starts"(lanes) AS s;
     END IF;
     SELECT array_agg(l.lane) AS lanes, array_agg((slots.ct - heads.ct)::integer) AS slot_cts INTO vacant

@@ -28,7 +28,7 @@ DECLARE
     lanes text[];
     filled_ct integer;
 BEGIN
-    IF has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', at) THEN
+    IF vtq._may_have_floors(at) THEN
         stalled := vtq._stalled_lanes('QUEUE', qty);
     END IF;
     IF stalled IS NULL THEN

@@ -22,18 +22,21 @@ DECLARE
     checked_priority smallint;
     id bigint;
 BEGIN
-    IF num_nonnulls(delay, visible_at, priority, max_attempts, policy, expires_at) > 0 THEN
+    -- The server prepares each expression again in every transaction, so a plain message passes few of them.
+    IF num_nonnulls(delay, visible_at, priority, max_attempts, policy, expires_at) > 0 OR message IS NULL THEN
         SELECT c.enqueued_at, c.ready_at, c.level INTO sent_at, due, checked_priority
         FROM vtq._check_send('QUEUE', delay, visible_at, priority, max_attempts, policy, expires_at) AS c;
-    END IF;
-    IF message IS NULL THEN
-        RAISE EXCEPTION 'message is SQL NULL: to send a JSON null, pass ''null''' USING ERRCODE = '22023';
-    END IF;
-    IF headers IS NOT NULL AND NOT vtq._are_valid_headers(headers) THEN
-        IF headers -> 'vtq_batch_id' IS NOT NULL THEN
-            RETURN (vtq.send_batch_report('QUEUE', ARRAY[message], ARRAY[headers], delay, visible_at, priority, max_attempts, policy, expires_at)).msg_id;
+        IF message IS NULL THEN
+            RAISE EXCEPTION 'message is SQL NULL: to send a JSON null, pass ''null''' USING ERRCODE = '22023';
         END IF;
-        PERFORM vtq._check_headers(headers);
+    END IF;
+    IF headers IS NOT NULL THEN
+        IF NOT vtq._are_valid_headers(headers) THEN
+            IF headers -> 'vtq_batch_id' IS NOT NULL THEN
+                RETURN (vtq.send_batch_report('QUEUE', ARRAY[message], ARRAY[headers], delay, visible_at, priority, max_attempts, policy, expires_at)).msg_id;
+            END IF;
+            PERFORM vtq._check_headers(headers);
+        END IF;
     END IF;
     INSERT INTO vtq."QUEUE" AS m (enqueued_at, ready_at, vt, priority, max_attempts, policy, expires_at, headers, message)
     SELECT sent_at, due, due, coalesce(checked_priority, vtq._default_priority(q.priorities)), max_attempts, policy, expires_at, headers, message

@@ -155,9 +155,32 @@ END;
 $$;
 
 -- vtq._load_steps: the work of vtq.step_load. For the libraries, it adds the keys digest and ended_at, in microseconds.
--- A step that an open transaction is writing does not time out.
 CREATE OR REPLACE FUNCTION vtq._load_steps(queue text, msg_id bigint, run bigint)
 RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off
+SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+    PERFORM vtq._end_due_steps(queue, msg_id, run);
+    RETURN (
+        SELECT coalesce(jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error) || CASE
+                WHEN s.kind = 'children' AND s.state = 'failed'
+                    THEN vtq._outcomes_of_children(s.batch_id, s.child_ct, s.value, nullif(s.among, '{}'))
+                ELSE '{}'
+            END || jsonb_build_object('ended_at', vtq._position_at(s.ended_at), 'digest', s.digest)), '{}')
+        FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND NOT vtq._awaits_try(s)
+    );
+END;
+$$;
+
+-- vtq._end_due_steps: ends the open steps whose time has come, or whose children or awaited steps have ended.
+-- A step that an open transaction is writing does not time out.
+CREATE OR REPLACE FUNCTION vtq._end_due_steps(queue text, msg_id bigint, run bigint)
+RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 SET plan_cache_mode = force_generic_plan
@@ -169,40 +192,33 @@ DECLARE
     at timestamptz := clock_timestamp();
     open record;
     winner text;
-    steps jsonb;
-    has_open boolean;
 BEGIN
-    FOR pass IN 1..2 LOOP
-        SELECT coalesce(jsonb_object_agg(s.name, vtq._step_json(s.kind, s.state, s.value, s.error) || CASE
-                WHEN s.kind = 'children' AND s.state = 'failed'
-                    THEN vtq._outcomes_of_children(s.batch_id, s.child_ct, s.value, nullif(s.among, '{}'))
-                ELSE '{}'
-            END || jsonb_build_object('ended_at', vtq._position_at(s.ended_at), 'digest', s.digest)), '{}'),
-            bool_or(s.state = 'open' AND (s.due_at <= at OR s.kind IN ('any', 'children')))
-        INTO steps, has_open
-        FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND NOT vtq._awaits_try(s);
-        EXIT WHEN pass = 2 OR has_open IS NOT TRUE;
-        PERFORM vtq._derive_children(queue, msg_id, run);
-        FOR open IN
-            SELECT s.name, s.kind, s.among, s.due_at FROM vtq._writable_step AS s
-            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.state = 'open' AND (s.due_at <= at OR s.kind = 'any')
-                AND NOT vtq._awaits_try(s)
-            ORDER BY s.kind = 'any'
-            FOR UPDATE SKIP LOCKED
-        LOOP
-            SELECT s.name INTO winner FROM vtq._readable_step AS s
-            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = ANY (open.among)
-                AND s.state IN ('done', 'failed')
-            ORDER BY s.ended_at, s.name
-            LIMIT 1;
-            UPDATE vtq._writable_step AS s
-            SET ended_at = at, value = to_jsonb(winner),
-                state = CASE WHEN winner IS NOT NULL OR open.kind = 'sleep' THEN 'done' ELSE 'timed_out' END,
-                error = CASE WHEN winner IS NULL AND open.kind <> 'sleep' THEN 'it timed out' END
-            WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = open.name AND (winner IS NOT NULL OR open.due_at <= at);
-        END LOOP;
+    IF NOT EXISTS (
+        SELECT FROM vtq._readable_step AS s
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.state = 'open'
+            AND (s.due_at <= at OR s.kind IN ('any', 'children')) AND NOT vtq._awaits_try(s)
+    ) THEN
+        RETURN;
+    END IF;
+    PERFORM vtq._derive_children(queue, msg_id, run);
+    FOR open IN
+        SELECT s.name, s.kind, s.among, s.due_at FROM vtq._writable_step AS s
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.state = 'open' AND (s.due_at <= at OR s.kind = 'any')
+            AND NOT vtq._awaits_try(s)
+        ORDER BY s.kind = 'any'
+        FOR UPDATE SKIP LOCKED
+    LOOP
+        SELECT s.name INTO winner FROM vtq._readable_step AS s
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = ANY (open.among)
+            AND s.state IN ('done', 'failed')
+        ORDER BY s.ended_at, s.name
+        LIMIT 1;
+        UPDATE vtq._writable_step AS s
+        SET ended_at = at, value = to_jsonb(winner),
+            state = CASE WHEN winner IS NOT NULL OR open.kind = 'sleep' THEN 'done' ELSE 'timed_out' END,
+            error = CASE WHEN winner IS NULL AND open.kind <> 'sleep' THEN 'it timed out' END
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = open.name AND (winner IS NOT NULL OR open.due_at <= at);
     END LOOP;
-    RETURN steps;
 END;
 $$;
 
@@ -211,11 +227,14 @@ $$;
 CREATE OR REPLACE FUNCTION vtq._step_json(kind text, state text, value jsonb, error text)
 RETURNS jsonb LANGUAGE sql STABLE PARALLEL SAFE
 AS $$
-    SELECT jsonb_build_object(
-        'kind', kind, 'state', state, 'error', error,
-        'value', CASE WHEN state = 'done' OR kind = 'failure' THEN value END
-    )
+    SELECT jsonb_build_object('kind', kind, 'state', state, 'error', error, 'value', vtq._loaded_value(kind, state, value))
 $$;
+
+-- vtq._loaded_value: the value of a step, if a handler gets one.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._loaded_value(kind text, state text, value jsonb)
+RETURNS jsonb LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT CASE WHEN state = 'done' OR kind = 'failure' THEN value END $$;
 
 -- vtq._save_step: the work of vtq.step_save.
 --   returns  null, or the value that an earlier call has saved
@@ -278,16 +297,18 @@ BEGIN
         RAISE EXCEPTION 'the name of a step %, but must have 1 to 200 characters', coalesce('has ' || length(name) || ' characters', 'is null')
             USING ERRCODE = '22023';
     END IF;
-    SELECT count(*) FILTER (WHERE NOT vtq._is_unawaited(s)) AS step_ct, count(*) AS total_ct,
-        coalesce(sum(s.bytes) FILTER (WHERE NOT vtq._is_unawaited(s) AND s.name <> name), 0) + bytes AS bytes,
-        coalesce(sum(s.bytes), 0) + bytes AS total_bytes,
-        min(s.kind) FILTER (WHERE s.name = name) AS kind, min(s.state) FILTER (WHERE s.name = name) AS state
-    INTO known
-    FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run;
-    IF is_sent AND known.state IS NULL THEN
-        known.step_ct := known.total_ct;
-        known.bytes := known.total_bytes;
-    ELSIF known.kind = 'signal' AND kind <> 'signal' THEN
+    SELECT t.step_ct, t.bytes, s.kind, s.state INTO known
+    FROM vtq._step_totals AS t
+    LEFT JOIN vtq._readable_step AS s ON s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name
+    WHERE t.queue = queue AND t.msg_id = msg_id AND t.run = run;
+    known.bytes := coalesce(known.bytes, 0) + bytes;
+    -- The totals include every step, so only a message that is at a limit needs the exact ones.
+    IF (known.step_ct >= 1000 OR known.bytes > vtq._max_step_bytes()) AND NOT (is_sent AND known.state IS NULL) THEN
+        SELECT count(*), coalesce(sum(s.bytes) FILTER (WHERE s.name <> name), 0) + bytes INTO known.step_ct, known.bytes
+        FROM vtq._readable_step AS s
+        WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND NOT vtq._is_unawaited(s);
+    END IF;
+    IF known.kind = 'signal' AND kind <> 'signal' THEN
         DELETE FROM vtq._writable_step AS s
         WHERE s.queue = queue AND s.msg_id = msg_id AND s.run = run AND s.name = name AND vtq._is_unawaited(s);
         IF FOUND THEN

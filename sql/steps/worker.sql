@@ -34,6 +34,8 @@ DECLARE
     i integer;
     value jsonb;
     steps jsonb;
+    reply text;
+    has_failed_children boolean;
     loaded_bytes bigint := 0;
 BEGIN
     queue := vtq._current_name(queue);
@@ -87,6 +89,20 @@ BEGIN
             replies[i] := '';
             CONTINUE;
         ELSE
+            -- This is what the general form below returns. Building it as jsonb first would cost three times as much.
+            PERFORM vtq._end_due_steps(queue, msg_ids[i], lease.run);
+            SELECT coalesce(json_object_agg(s.name, r.*)::text, '{}'), bool_or(s.kind = 'children' AND s.state = 'failed')
+            INTO reply, has_failed_children
+            FROM vtq._readable_step AS s CROSS JOIN LATERAL (
+                SELECT s.kind, s.state, s.error, vtq._position_at(s.ended_at) AS ended_at, s.digest,
+                    coalesce(vtq._loaded_value(s.kind, s.state, s.value)::text, 'null') AS value
+            ) AS r
+            WHERE s.queue = queue AND s.msg_id = msg_ids[i] AND s.run = lease.run AND NOT vtq._awaits_try(s);
+            IF has_failed_children IS NOT TRUE THEN
+                replies[i] := reply;
+                loaded_bytes := loaded_bytes + octet_length(reply);
+                CONTINUE;
+            END IF;
             steps := vtq._load_steps(queue, msg_ids[i], lease.run);
             loaded_bytes := loaded_bytes + pg_column_size(steps);
         END IF;

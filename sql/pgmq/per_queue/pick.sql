@@ -33,7 +33,7 @@ BEGIN
     IF setting.paused_until > started OR wanted <= 0 THEN
         RETURN ids;
     END IF;
-    IF has_sequence_privilege('vtq._floors_until'::regclass, 'SELECT') AND pg_sequence_last_value('vtq._floors_until') > date_part('epoch', started) THEN
+    IF vtq._may_have_floors(started) THEN
         SELECT a.* INTO has_arrivals, floor_at, floor_id FROM vtq."_QUEUE.find_arrivals"(started) AS a;
     ELSE
         has_arrivals := EXISTS (SELECT FROM vtq."QUEUE" AS m WHERE vtq._is_arriving(m) AND m.arrives_at <= started);

@@ -172,6 +172,7 @@ FROM pg_class AS c WHERE c.oid = $1::text::regclass";
             (27, "record_worker_kinds"),
             (28, "record_result_senders"),
             (29, "add_patterns_and_topics"),
+            (30, "add_step_totals"),
         ]
     );
     let shape = async |queue: &str| -> String {
@@ -267,6 +268,7 @@ async fn second_migration_changes_nothing() {
         "record_worker_kinds",
         "record_result_senders",
         "add_patterns_and_topics",
+        "add_step_totals",
     ];
     assert_eq!(first.applied, (1..).zip(steps).collect::<Vec<_>>());
     assert!(first.installed_functions);

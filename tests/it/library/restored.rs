@@ -29,7 +29,7 @@ async fn fixed_after(harm: &str) -> (TestDb, Client, MigrateReport) {
     (db, client, report)
 }
 
-const ALL: [(i32, &str); 29] = [
+const ALL: [(i32, &str); 30] = [
     (1, "create_catalogue"),
     (2, "add_schedules"),
     (3, "admit_by_lane"),
@@ -59,6 +59,7 @@ const ALL: [(i32, &str); 29] = [
     (27, "record_worker_kinds"),
     (28, "record_result_senders"),
     (29, "add_patterns_and_topics"),
+    (30, "add_step_totals"),
 ];
 
 /// Truncates every table of the schema, as test suites do, and as a copy without vtq's data is.

@@ -272,6 +272,9 @@ EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._resul
 pub(super) const HAS_TOKEN_TOPICS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._token') AND a.attname = 'topics')";
 
+/// Whether migration 30 has run.
+pub(super) const HAS_STEP_TOTALS: &str = "to_regclass('vtq._step_totals') IS NOT NULL";
+
 /// Whether migration 23 has run.
 pub(super) const HAS_FLOORS: &str = "\
 EXISTS (SELECT FROM pg_attribute AS a WHERE a.attrelid = to_regclass('vtq._low_water') AND a.attname = 'floor_series')";

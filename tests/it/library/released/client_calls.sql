@@ -127,6 +127,7 @@ SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::te
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_many(NULL::text, NULL::jsonb, NULL::boolean, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._suspend_many(NULL::text, NULL::jsonb, NULL::integer);
 SELECT place, state FROM vtq._renew(NULL::text, NULL::bigint[], NULL::integer[], NULL::interval, NULL::boolean[], NULL::integer);
+SELECT queue, delay, visible_at, priority, max_attempts, policy, expires_at, retry_until, unique_until, unique_for, on_conflict, max_wait, keep_result FROM vtq._described_options(NULL::jsonb, NULL::text);
 SELECT queue, is_permitted FROM vtq._queues_for_worker(NULL::text[]);
 SELECT queue, msg_id FROM vtq._saved_children(NULL::bigint[]);
 SELECT queue, msg_id, outcome FROM vtq._publish_idempotently(NULL::text, NULL::jsonb[], NULL::jsonb[], NULL::interval, NULL::timestamp with time zone, NULL::timestamp with time zone, NULL::text[], NULL::text[], NULL::interval, NULL::text, NULL::text, NULL::text, NULL::text);

@@ -208,7 +208,7 @@ GRANT USAGE ON SCHEMA pgmq TO operate;
 -- The model's triggers and isolation levels rule out the functions that run as the owner. So these roles also have the privileges
 -- that 0.7.0 granted them instead.
 GRANT UPDATE ON vtq._queue TO operate;
-GRANT SELECT ON vtq._released_name, vtq._forward, vtq._sleeper, vtq._low_water, vtq._readable_step TO signal;
+GRANT SELECT ON vtq._released_name, vtq._forward, vtq._sleeper, vtq._low_water, vtq._readable_step, vtq._step_totals TO signal;
 GRANT SELECT, INSERT, UPDATE ON vtq._rate, vtq._durable_rate TO signal;
 GRANT INSERT (queue, checked_at, settled_at) ON vtq._low_water TO signal;
 GRANT SELECT, UPDATE, DELETE ON vtq._writable_step TO signal;

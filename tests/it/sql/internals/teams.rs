@@ -175,6 +175,7 @@ async fn grant_signal_resumes_jobs_but_exposes_no_payload() {
         "UPDATE vtq.q SET message = '0'",
         "TABLE vtq.q_dlq",
         "TABLE vtq._readable_step",
+        "TABLE vtq._step_totals",
     ] {
         assert_eq!(hook.code(sql).await, "42501", "{sql}");
     }

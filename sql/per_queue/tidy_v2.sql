@@ -1,14 +1,15 @@
--- vtq."_QUEUE.tidy": after a read from the start of the queue, sweeps it, restarts stalled lanes or finishes batches.
+-- vtq."_QUEUE.tidy_v2": after a read from the start of the queue, sweeps it, restarts stalled lanes or finishes batches.
 --   priorities, max_attempts   the queue's options
 --   after_ready_at, after_msg_id, at   where and when the read began
+--   has_mark             whether it began at a low-water mark
 --   leased_ct, is_full   how many messages it has leased, and whether it wanted no more
 --   skips_suspects       whether it has passed over suspects
 --   returns  whether the read should continue, because a restarted lane has messages for it
 --   writes   as vtq.sweep
 --   index    _QUEUE_line
-CREATE FUNCTION vtq."_QUEUE.tidy"(
+CREATE FUNCTION vtq."_QUEUE.tidy_v2"(
     priorities smallint[], max_attempts integer, after_ready_at timestamptz[], after_msg_id bigint[], at timestamptz,
-    leased_ct integer, is_full boolean, skips_suspects boolean
+    has_mark boolean, leased_ct integer, is_full boolean, skips_suspects boolean
 )
 RETURNS boolean
 LANGUAGE plpgsql
@@ -21,7 +22,7 @@ AS $body$
 #variable_conflict use_variable
 BEGIN
     -- Reads skip exhausted, expired and superseded messages, so these collect at the front of the queue.
-    IF after_ready_at IS NULL AND NOT EXISTS (
+    IF NOT has_mark AND NOT EXISTS (
         SELECT FROM vtq."QUEUE" AS m WHERE m.priority = ANY (priorities) AND m.ready_at <= at AND m.vt <= at
     ) THEN
         -- Nothing is due. Most polls end here, and need not prepare the longer statement.
@@ -44,8 +45,7 @@ BEGIN
     END IF;
     -- An index that has only its first page has never had an entry.
     IF pg_relation_size(to_regclass('vtq."_QUEUE_lanes"'), 'main') IS DISTINCT FROM current_setting('block_size')::bigint THEN
-        -- A read from the start of the queue has positions only if the queue has a mark.
-        IF (CASE WHEN after_ready_at IS NULL THEN vtq."_QUEUE.free"(100) ELSE vtq._free_sparingly('QUEUE', 100) END) > 0 AND NOT is_full THEN
+        IF (CASE WHEN has_mark THEN vtq._free_sparingly('QUEUE', 100) ELSE vtq."_QUEUE.free"(100) END) > 0 AND NOT is_full THEN
             RETURN true;
         END IF;
     END IF;
