@@ -171,6 +171,59 @@ def test_an_asynchronous_driver_joins_the_transaction(app, url, db, begin):
     assert_second_attempts_completed(db, asyncio.run(main()))
 
 
+def sqlstate(error):
+    error = getattr(error, "orig", error)
+    return getattr(error, "sqlstate", None) or error.pgcode
+
+
+@pytest.mark.parametrize("begin", SYNCHRONOUS)
+def test_a_send_to_a_dropped_queue_has_the_code_of_a_missing_one(app, url, db, begin, monkeypatch):
+    monkeypatch.setattr("vtq._direct._known", set())
+    note = app.job(kind="note")(lambda text: None)
+    with begin(url) as conn:
+        note.enqueue(conn, "first")
+    db.execute("SELECT vtq.drop_queue('default')")
+
+    for _ in range(2):
+        with pytest.raises(Exception, match='queue "default" does not exist') as raised, begin(url) as conn:
+            note.enqueue(conn, "second")
+        assert sqlstate(raised.value) == "VT001"
+
+
+@pytest.mark.parametrize("begin", ASYNCHRONOUS)
+def test_an_asynchronous_send_to_a_dropped_queue_has_that_code_too(app, url, db, begin, monkeypatch):
+    monkeypatch.setattr("vtq._direct._known", set())
+    note = app.job(kind="note")(lambda text: None)
+
+    async def send():
+        async with begin(url) as conn:
+            await note.aenqueue(conn, "text")
+
+    asyncio.run(send())
+    db.execute("SELECT vtq.drop_queue('default')")
+
+    with pytest.raises(Exception, match='queue "default" does not exist') as raised:
+        asyncio.run(send())
+    assert sqlstate(raised.value) == "VT001"
+
+
+@pytest.mark.parametrize("options", [{}, {"max_attempts": 3, "timeout": 60, "backoff": {"base": 1}, "delay": 5}])
+def test_later_sends_plan_nothing_and_store_the_same_message(app, db, options, monkeypatch):
+    monkeypatch.setattr("vtq._direct._known", set())
+    note = app.job(kind="note", headers={"tenant": AWKWARD}, **options)(lambda text: None)
+    for _ in range(20):
+        assert note.enqueue(db, f"{AWKWARD}\n").outcome == "sent"
+    notices = []
+    db.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    db.execute("SET log_min_messages = panic; SET client_min_messages = log; SET log_planner_stats = on")
+
+    note.enqueue(db, f"{AWKWARD}\n")
+
+    assert "PLANNER STATISTICS" not in notices
+    stored = "SELECT DISTINCT message, headers, max_attempts, policy, vt - enqueued_at FROM vtq.default"
+    assert len(rows(db, stored)) == 1
+
+
 def define_album(app):
     member = app.job(kind="member", keep_result=True)(lambda text: text)
     app.job(kind="subscriber", subscribe="album.*")(lambda text: None)

@@ -34,6 +34,7 @@ export type Values = (string | null)[];
 type Executor = (sql: string, values: Values) => PromiseLike<unknown>;
 
 const MARKER = 'vtq-rows:';
+const QUEUE_FUNCTION = /function vtq\._([\w-]+)\.send\(/;
 const ADVICE: Record<string, string> = {
   '3F000': 'vtq is not installed in this database: call app.migrate() first',
   '42883': "this database's vtq schema may be older than the package: call app.migrate() first",
@@ -147,13 +148,22 @@ export function sqlStatesOf(error: unknown): string[] {
   return [code, cause?.code, original?.code, quoted].filter((each) => typeof each === 'string');
 }
 
+/** If a queue's own function is missing, gives the error the code for a missing queue, and returns that queue. */
+function reportMissingQueue(error: DriverError): string | undefined {
+  const parts = [error, error.cause, error.original].filter((part) => part !== undefined);
+  const queue = QUEUE_FUNCTION.exec(parts.map(({ message }) => String(message)).join())?.[1];
+  for (const part of parts) if (queue && part.code === '42883') Reflect.set(part, 'code', 'VT001');
+  return queue;
+}
+
 /** Adds the remedy to the driver's error if the schema `vtq`, or one of its functions, does not exist. */
 function explainMissingSchema(error: unknown): void {
   // In Jest, a driver's error can belong to another realm.
   const { message, stack } = Object(error) as Error;
   if (typeof message !== 'string') return;
   const codes = sqlStatesOf(error);
-  const advice = Object.entries(ADVICE).find(([state]) => codes.includes(state))?.[1];
+  const queue = codes.includes('42883') ? reportMissingQueue(error as DriverError) : undefined;
+  const advice = queue ? `queue "${queue}" does not exist` : Object.entries(ADVICE).find(([state]) => codes.includes(state))?.[1];
   if (!advice) return;
   const explained = `${message}\n${advice}`;
   Reflect.set(error as object, 'message', explained);

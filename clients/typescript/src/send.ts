@@ -1,4 +1,5 @@
 import type { Query } from './binding.js';
+import { directStatement, noteOutcome } from './direct.js';
 import { seconds } from './duration.js';
 import type { KeyOption, Keys } from './keys.js';
 import { KEY_OPTIONS, type SendOptions, toSql } from './options.js';
@@ -32,18 +33,35 @@ const PART_SIZE = 1_000_000;
 export async function send(run: Query, sends: readonly Encoded[]): Promise<Sent[]> {
   const [first] = sends;
   if (!first?.messages.length) return [];
-  if (sends.length === 1 && maySplit(first)) return run<Sent>(ENQUEUE_PARTS, [inParts(first), `{${sharedProperties(first)}}`]);
-  const values =
-    sends.length === 1
-      ? [`[${first.messages.map((message) => `{${ownProperties(message)}}`).join()}]`, `{${sharedProperties(first)}}`]
-      : [`[${sends.map(describe).join()}]`, '{}'];
-  return run<Sent>(ENQUEUE, values);
+  if (sends.length > 1) return run<Sent>(ENQUEUE, [`[${sends.map(describe).join()}]`, '{}']);
+  if (maySplit(first)) return run<Sent>(ENQUEUE_PARTS, [inParts(first), `{${sharedProperties(first)}}`]);
+  return noteOutcome(first.queue, sendDirectly(run, first) ?? sendDescribed(run, first));
+}
+
+function sendDescribed(run: Query, encoded: Encoded): Promise<Sent[]> {
+  const messages = encoded.messages.map((message) => `{${ownProperties(message)}}`);
+  return run<Sent>(ENQUEUE, [`[${messages.join()}]`, `{${sharedProperties(encoded)}}`]);
+}
+
+function sendDirectly(run: Query, { queue, kind, headers, options, messages }: Encoded): Promise<Sent[]> | undefined {
+  const [message] = messages;
+  if (!message || messages.length > 1 || hasKey(message)) return undefined;
+  const described = describeOptions(options);
+  const names = Object.keys(described);
+  const statement = directStatement(queue, names);
+  if (!statement) return undefined;
+  const settings = names.length > 0 ? [JSON.stringify({ queue, ...described })] : [];
+  return run<Sent>(statement, [message.json, headers, kind, ...settings]);
+}
+
+function hasKey({ keys }: Encoded['messages'][number]): boolean {
+  return KEY_OPTIONS.some((name) => name in keys);
 }
 
 /** Keys must be locked together, and an error for one must name its position in the whole call. */
 function maySplit({ messages }: Encoded): boolean {
   const size = messages.reduce((sum, { json }) => sum + json.length, 0);
-  return size > PART_SIZE && !messages.some(({ keys }) => KEY_OPTIONS.some((name) => name in keys));
+  return size > PART_SIZE && !messages.some(hasKey);
 }
 
 function inParts({ messages }: Encoded): string {

@@ -46,6 +46,24 @@ for (const [queue, open] of Object.entries(libraries)) {
     assert.deepEqual(await messages(`${queue}_dlq`), [null]);
   });
 
+  test(`${queue} stores the same message in later sends, and reports a dropped queue`, async (t) => {
+    const { db, close } = await open(main);
+    t.after(() => close?.());
+    const app = new App({ databaseUrl });
+    const job = app.job('note', { queue: 'dropped', headers: { tenant: "'?" } }, () => {});
+    const stored = 'SELECT DISTINCT message, headers, max_attempts, policy, vt - enqueued_at FROM vtq.dropped';
+
+    for (const options of [{}, { maxAttempts: 3, timeout: '1m', backoff: { base: 1 }, delay: 5 }]) {
+      await app.migrate();
+      const [first, second] = [await job.enqueue(db, '$1 ?', options), await job.enqueue(db, '$1 ?', options)];
+      assert.deepEqual(second, { msgId: `${Number(first.msgId) + 1}`, outcome: 'sent' });
+      assert.equal((await rows(stored)).length, 1);
+
+      await rows("SELECT vtq.drop_queue('dropped')");
+      await assert.rejects(job.enqueue(db, null, options), /queue "dropped" does not exist/);
+    }
+  });
+
   test(`${queue} saves steps and sends signals in its transactions`, async (t) => {
     const { db, transaction, close } = await open(main);
     t.after(() => close?.());

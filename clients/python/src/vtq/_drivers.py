@@ -5,6 +5,7 @@ that the caller has configured therefore have no effect. This module imports no 
 """
 
 import functools
+import re
 import sys
 from collections.abc import Callable
 from typing import Any, Literal, TypeVar, cast
@@ -18,6 +19,8 @@ _Name = TypeVar("_Name", bound=str)
 
 _INVALID_SCHEMA_NAME = "3F000"
 _UNDEFINED_FUNCTION = "42883"
+_NO_QUEUE = "VT001"
+_QUEUE_FUNCTION = re.compile(r"vtq\._([\w-]+)\.send\(")
 _MIGRATE = "run `python -m vtq migrate MODULE` or app.migrate()"
 
 
@@ -198,9 +201,23 @@ def sqlstate(error: BaseException) -> str | None:
     return next(filter(None, codes), None)
 
 
+def _set_sqlstate(error: BaseException | None, code: str) -> None:
+    """Also changes the driver's exceptions that `error` wraps."""
+    while error is not None:
+        if _is(error, "psycopg2", "Error"):
+            # Its attributes are read-only.
+            error.__setstate__({"pgcode": code, "pgerror": str(error)})
+        else:
+            vars(error).update({name: code for name in ("sqlstate", "pgcode") if hasattr(error, name)})
+        error = error.__cause__
+
+
 def _explain_missing_schema(error: Exception) -> None:
     if sqlstate(error) == _INVALID_SCHEMA_NAME:
         error.add_note(f"vtq is not installed in this database: {_MIGRATE}")
+    elif sqlstate(error) == _UNDEFINED_FUNCTION and (call := _QUEUE_FUNCTION.search(str(error))):
+        _set_sqlstate(error, _NO_QUEUE)
+        error.add_note(f'queue "{call[1]}" does not exist')
     elif sqlstate(error) == _UNDEFINED_FUNCTION and "vtq." in str(error).partition("\n")[0]:
         error.add_note(f"vtq's schema in this database is older than this package: {_MIGRATE}")
 

@@ -3,14 +3,15 @@
 import functools
 import json
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from json.encoder import encode_basestring_ascii
 from typing import Any, Generic, Literal
 
 from typing_extensions import TypeVar
 
-from . import _drivers, _parts
+from . import _direct, _drivers, _parts
 from ._codec import Codec
 from ._drivers import Connection
 from ._headers import BATCH_HEADER, KIND_HEADER
@@ -52,11 +53,13 @@ class Message(Generic[Result]):
 
 
 def send(conn: Connection, message: Message) -> MsgId:
-    return _parse_id(_drivers.write(conn, _SEND, describe(message), sends=_label([message])))
+    with _noting_outcome(message.queue):
+        return _parse_id(_drivers.write(conn, *_single_statement(message), sends=_label([message])))
 
 
 async def asend(conn: Connection, message: Message) -> MsgId:
-    return _parse_id(await _drivers.awrite(conn, _SEND, describe(message), sends=_label([message])))
+    with _noting_outcome(message.queue):
+        return _parse_id(await _drivers.awrite(conn, *_single_statement(message), sends=_label([message])))
 
 
 def enqueue_batch(conn: Connection, messages: Iterable[Message]) -> list[MsgId]:
@@ -91,6 +94,24 @@ def describe_all(messages: Sequence[Message]) -> tuple[str, str]:
     return defaults, f"[{','.join(descriptions)}]"
 
 
+def _single_statement(message: Message) -> tuple[str, str]:
+    statement = _direct.statement(message.queue, message._options)
+    if statement is None:
+        return _SEND, describe(message)
+    headers = to_json(message._headers | {KIND_HEADER: message.kind})
+    return statement, f"{_payload(message)}\n{headers}\n{_settings(message) if message._options else ''}"
+
+
+@contextmanager
+def _noting_outcome(queue: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        _direct.note_failure(queue)
+        raise
+    _direct.note_success(queue)
+
+
 def _label(messages: Sequence[Message]) -> str | None:
     if not messages:
         return None
@@ -122,9 +143,9 @@ def _payload(message: Message) -> str:
 
 
 def _parse_id(text: str) -> MsgId:
-    number, outcome = text.split()
+    number, _, outcome = text.partition(" ")
     msg_id = MsgId(number)
-    msg_id.outcome = outcome  # type: ignore[assignment]
+    msg_id.outcome = outcome or "sent"  # type: ignore[assignment]
     return msg_id
 
 
