@@ -1,4 +1,4 @@
-//! `plpgsql_check` accepts the files of `sql/per_queue/`, and all others that `.ci/sql-unchecked` does not list.
+//! `plpgsql_check` accepts the PL/pgSQL functions.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -50,24 +50,24 @@ async fn per_queue_files_run_unchanged_in_psql_and_have_no_errors() {
     assert_eq!(errors, Vec::<String>::new());
 }
 
-/// Returns the names of the shared functions that a file defines, or the files below a folder.
-fn function_names(path: &Path, unchecked: &str) -> Vec<String> {
-    if unchecked.lines().chain(["migrations", "per_queue"]).any(|listed| path.ends_with(listed)) {
-        return Vec::new();
-    }
-    if let Ok(entries) = fs::read_dir(path) {
-        return entries.flat_map(|entry| function_names(&entry.unwrap().path(), unchecked)).collect();
-    }
-    let text = fs::read_to_string(path).unwrap();
-    let heads = text.lines().filter_map(|line| line.strip_prefix("CREATE OR REPLACE FUNCTION "));
-    heads.map(|head| head.split('(').next().unwrap().to_owned()).collect()
-}
+/// The checker cannot follow these functions.
+const UNCHECKED: [&str; 9] = [
+    // Their tables exist only in a shard, or on Citus.
+    "_become_shard",
+    "_open_shard",
+    "_pin_keys",
+    "shard",
+    "shard_of",
+    "_doctor_citus",
+    // They pass a VARIADIC array to format().
+    "_expire_forwarding",
+    "_expire_steps",
+    // Its trigger is not on a queue's table.
+    "_replace_migration_record",
+];
 
 #[tokio::test]
 async fn shared_functions_have_no_errors() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let names =
-        function_names(&root.join("sql"), &fs::read_to_string(root.join(".ci/sql-unchecked")).unwrap());
     let db = TestDb::new().await;
     let client = db.client().await;
     client
@@ -91,10 +91,11 @@ async fn shared_functions_have_no_errors() {
         FROM pg_proc AS p JOIN pg_language AS l ON l.oid = p.prolang
         LEFT JOIN (VALUES ('vtq.q'::regclass, 'old_rows'::name, 'new_rows'::name)) AS t (relation, old_rows, new_rows)
             ON p.prorettype = 'trigger'::regtype
-        WHERE l.lanname = 'plpgsql' AND format('%s.%s', p.pronamespace::regnamespace, p.proname) = ANY ($1)";
-    let checked = client.query(errors, &[&names]).await.unwrap();
+        WHERE l.lanname = 'plpgsql' AND p.pronamespace IN ('vtq'::regnamespace, 'pgmq'::regnamespace)
+            AND p.proname::text <> ALL ($1)";
+    let checked = client.query(errors, &[&UNCHECKED.as_slice()]).await.unwrap();
 
-    assert!(checked.len() > 30, "{names:?}");
+    assert!(checked.len() > 500, "{}", checked.len());
     let errors: Vec<String> = checked.iter().flat_map(|row| row.get::<_, Vec<String>>(0)).collect();
     assert_eq!(errors, Vec::<String>::new());
 }

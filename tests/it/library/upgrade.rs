@@ -1,5 +1,7 @@
 //! Rolling upgrades and rollbacks: older programs on a newer schema, and the cleanup of older functions.
 
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -339,16 +341,21 @@ fn every_private_function_that_this_program_calls_is_listed() {
 }
 
 #[tokio::test]
-async fn packages_name_no_private_table_and_only_listed_private_functions() {
-    let tables: Vec<String> = Session::new().await.values("SELECT name FROM vtq._shared_tables()").await;
+async fn packages_name_no_private_table_or_view_and_only_listed_private_functions() {
+    // Senders must also work on the previous schema, where no function returns what this view has.
+    let relations = "SELECT relname::text FROM pg_class WHERE relnamespace = 'vtq'::regnamespace AND relname <> '_readable_result'";
+    let tables: Vec<String> = Session::new().await.values(relations).await;
     let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients");
-    let mut paths = vec![clients.join("python/src"), clients.join("typescript/src")];
-    let mut file_ct = 0;
+    let folders = ["python/src", "typescript/src", "rails/lib", "laravel/src"];
+    let mut paths = folders.map(|folder| clients.join(folder)).to_vec();
+    let mut extensions = BTreeSet::new();
     while let Some(path) = paths.pop() {
         if let Ok(entries) = fs::read_dir(&path) {
             paths.extend(entries.map(|entry| entry.unwrap().path()));
-        } else if path.extension().is_some_and(|extension| extension == "py" || extension == "ts") {
-            file_ct += 1;
+        } else if let Some(extension @ ("py" | "ts" | "rb" | "php")) =
+            path.extension().and_then(OsStr::to_str)
+        {
+            extensions.insert(extension.to_owned());
             let text = fs::read_to_string(&path).unwrap();
             // Python's own modules have such names too, after `from` or `import`.
             for line in text.lines().filter(|line| !line.trim_start().starts_with("from ")) {
@@ -362,5 +369,5 @@ async fn packages_name_no_private_table_and_only_listed_private_functions() {
             }
         }
     }
-    assert!(file_ct > 20, "{file_ct}");
+    assert_eq!(extensions.len(), folders.len());
 }
