@@ -176,22 +176,11 @@ const GROUPS: [(&str, &[&str]); 13] = [
     ),
 ];
 
-/// Named example backoffs.
-const POLICIES: [(&str, &str); 4] = [
-    ("default", r#"{"kind": "exponential", "base": 5, "max": 300, "jitter": 0.15}"#),
-    ("linear", r#"{"kind": "linear", "base": 5, "max": 30, "jitter": 0.15}"#),
-    ("fixed", r#"{"kind": "fixed", "base": 10, "jitter": 0.15}"#),
-    ("list", r#"{"kind": "list", "delays": [1, 10, 60, 600], "jitter": 0.15}"#),
-];
-
 pub(super) async fn generated(name: &str, session: &Session) -> String {
     match name {
         "functions" => functions(session).await.trim_end().to_owned(),
         "events" => catalogs::events(),
         "doctor findings" => catalogs::doctor_findings(),
-        "backoff" => backoff(session).await,
-        "herd" => herd(session).await.trim_end().to_owned(),
-        "jitter" => jitter(session).await.trim_end().to_owned(),
         "options" => options::table(session).await,
         "send options" => send_options::table(session).await,
         "filters" => filters::table(session).await,
@@ -283,66 +272,4 @@ fn short(text: &str) -> String {
         text = text.replace(cast, "");
     }
     text
-}
-
-/// The minimum, nominal and maximum delays of the example backoffs.
-async fn backoff(session: &Session) -> String {
-    let sql = "
-        SELECT format('%s .. **%s** .. %s',
-            trim_scale(round(extract(epoch FROM vtq.backoff($1::text::jsonb, n, 0))::numeric, 3)),
-            trim_scale(round(extract(epoch FROM vtq.backoff($1::text::jsonb || '{\"jitter\": \"none\"}', n))::numeric, 3)),
-            trim_scale(round(extract(epoch FROM vtq.backoff($1::text::jsonb, n, 1))::numeric, 3)))
-        FROM generate_series(1, 10) AS n
-        ORDER BY n";
-    let mut text: String =
-        POLICIES.iter().map(|(title, policy)| format!("* {title}: `{policy}`\n")).collect();
-    text.push_str("\n| After failed attempt |");
-    text.extend(POLICIES.map(|(title, _)| format!(" {title} |")));
-    text.push_str(&format!("\n|---:|{}\n", "---|".repeat(POLICIES.len())));
-    let mut lines: Vec<String> = (1..=10).map(|attempt| format!("| {attempt} |")).collect();
-    for (_, policy) in POLICIES {
-        let rows = session.client.query(sql, &[&policy]).await.unwrap();
-        for (line, row) in lines.iter_mut().zip(rows) {
-            line.push_str(&format!(" {} |", row.get::<_, String>(0)));
-        }
-    }
-    text + &lines.join("\n")
-}
-
-/// The range of one delay under each kind of jitter.
-async fn jitter(session: &Session) -> String {
-    let sql = "
-        SELECT format('| `%s` | %s | %s |', j,
-            trim_scale(round(extract(epoch FROM vtq.backoff(jsonb_build_object('jitter', j), 3, 0))::numeric, 3)),
-            trim_scale(round(extract(epoch FROM vtq.backoff(jsonb_build_object('jitter', j), 3, 1))::numeric, 3)))
-        FROM jsonb_array_elements('[0.15, \"equal\", \"full\", \"none\"]') AS j";
-    let rows = session.client.query(sql, &[]).await.unwrap();
-    let lines: String = rows.iter().map(|row| row.get::<_, String>(0) + "\n").collect();
-    format!("| Jitter | Minimum (s) | Maximum (s) |\n|---|---:|---:|\n{lines}")
-}
-
-/// The peak retry load of 5,000 messages that fail together, for each kind of jitter. The messages are spread evenly
-/// over the jitter's range, so the result is deterministic.
-async fn herd(session: &Session) -> String {
-    let sql = "
-        WITH back AS (
-            SELECT j.place, j.jitter, n.failure,
-                extract(epoch FROM vtq.backoff(jsonb_build_object('jitter', j.jitter), n.failure, (i - 0.5) / 5000)) AS wait
-            FROM jsonb_array_elements('[0.15, \"equal\", \"full\", \"none\"]') WITH ORDINALITY AS j (jitter, place)
-            CROSS JOIN unnest(ARRAY[1, 4, 8]) AS n (failure)
-            CROSS JOIN generate_series(1, 5000) AS i
-        ),
-        bin AS (
-            SELECT b.place, b.jitter, b.failure, s.size, count(*) AS ct
-            FROM back AS b CROSS JOIN (VALUES (1.0), (0.1)) AS s (size)
-            GROUP BY b.place, b.jitter, b.failure, s.size, floor(b.wait / s.size)
-        )
-        SELECT format('| `%s` | %s | %s | %s |', b.jitter, b.failure,
-            max(b.ct) FILTER (WHERE b.size = 1.0), max(b.ct) FILTER (WHERE b.size = 0.1))
-        FROM bin AS b
-        GROUP BY b.place, b.jitter, b.failure
-        ORDER BY b.place, b.failure";
-    let rows = session.client.query(sql, &[]).await.unwrap();
-    let lines: String = rows.iter().map(|row| row.get::<_, String>(0) + "\n").collect();
-    format!("| Jitter | Failed attempt | Peak in 1 s | Peak in 0.1 s |\n|---|---:|---:|---:|\n{lines}")
 }
