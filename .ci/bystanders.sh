@@ -10,4 +10,6 @@ stage_bystanders() {
         VTQ="$(target_dir)/debug/vtq" tests/bystanders/run
     step 'a distant database' 10m env VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/bystanders/run distance
     step 'kills among jobs with one attempt' 20m env VTQ_CLIENTS="$cache/clients" VTQ="$(target_dir)/debug/vtq" tests/bystanders/run kills
+    step 'an open transaction for each operation' 20m env VTQ_CLIENTS="$cache/clients" \
+        VTQ="$(target_dir)/debug/vtq" tests/bystanders/run transactions
 }

@@ -390,8 +390,10 @@ stage_comparison() {
     build_program
     build_previous_release
     local compare=(env VTQ_CLIENTS="$cache/clients" VTQ_PREVIOUS="$previous_program" VTQ="$(target_dir)/debug/vtq" tests/comparison/run)
-    step 'ordinary applications on the previous release and on the work tree' 40m "${compare[@]}"
-    step 'combinations of conditions on both builds' 80m "${compare[@]}" conditions
+    step 'the rule that compares trials' 5m env VTQ_CLIENTS="$cache/clients" \
+        clients/python/tests/python -m pytest -p no:cacheprovider tests/comparison/test_rounds.py
+    step 'ordinary applications on the previous release and on the work tree' 100m "${compare[@]}"
+    step 'combinations of conditions on both builds' 180m "${compare[@]}" conditions
     step 'fixed regressions on the work tree' 10m "${compare[@]}" regressions
     step 'programs with steps on workers of both builds' 20m "${compare[@]}" steps
 }

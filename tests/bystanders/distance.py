@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 
 import stage
 from delay import DelayingProxy
-from fleet import sleep, until
+from harness import sleep, until
 
 ROUND_TRIP = 0.08
 SLOTS = 10

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from functools import partial
 
 import psycopg
-from fleet import LEASE, SLOTS, Fleet, Unfinished, sleep, until
+from fleet import LEASE, SLOTS, Fleet
+from harness import Unfinished, sleep, until
 from proxy import Proxy
 
 KINDS = ("pipe", "python", "rust")

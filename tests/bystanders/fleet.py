@@ -10,31 +10,22 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import psycopg
 import stage
+from harness import Unfinished, freeze, kill, signal_all, sleep, starting, until
 from tally import Start, Tally
-from worker import freeze
 
 LEASE = 9
 SLOTS = 10
 QUEUES = ("busy", "quiet")
 SEND_INTERVAL = 0.3
-WAIT_LIMIT = 120
 HANDLERS = Path(__file__).with_name("handlers")
 QUEUED = "SELECT holder, message FROM vtq.busy UNION ALL SELECT holder, message FROM vtq.quiet"
-
-interrupted = threading.Event()
-# Workers of many cases that start together would delay the jobs of all others.
-starting = threading.Semaphore(2)
-
-
-class Unfinished(Exception):
-    """A case has not reached a condition."""
 
 
 @dataclass(frozen=True)
@@ -55,25 +46,6 @@ class Site:
             "python": [sys.executable, "-m", "vtq", "start", "bystander_jobs", "--queues", queues],
             "rust": [str(self.rust_worker), str(SLOTS)],
         }[kind]
-
-
-def sleep(seconds: float) -> None:
-    if interrupted.wait(seconds):
-        raise Unfinished("interrupted")
-
-
-def until(what: str, is_so: Callable[[], object], limit: float = WAIT_LIMIT) -> None:
-    deadline = time.monotonic() + limit
-    while not is_so():
-        if time.monotonic() > deadline:
-            raise Unfinished(f"waited in vain for {what}")
-        sleep(0.1)
-
-
-def signal_all(pids: list[int], number: signal.Signals) -> None:
-    for pid in reversed(pids):
-        with suppress(ProcessLookupError):
-            os.kill(pid, number)
 
 
 class Fleet(ExitStack):
@@ -118,19 +90,13 @@ class Fleet(ExitStack):
         with starting, (self.directory / f"{worker}.log").open("w") as log:
             command = self.site.command(self.kind)
             self.workers.append(subprocess.Popen(command, cwd=self.directory, env=environment, stdout=log, stderr=log))
-            self.callback(self.end_processes, worker)
+            self.callback(kill, self.workers[worker])
             until(f"worker {worker} to listen", lambda: self.values(query, last_no))
         self.worker_nos.append(self.values(query, last_no)[0])
         return worker
 
-    def end_processes(self, worker: int) -> None:
-        process = self.workers[worker]
-        if process.poll() is None:
-            signal_all(freeze(process.pid), signal.SIGKILL)
-            process.wait()
-
     def kill(self, worker: int) -> None:
-        self.end_processes(worker)
+        kill(self.workers[worker])
         self.exclude_jobs_of(worker)
 
     @contextmanager

@@ -20,8 +20,8 @@ import psycopg
 import stage
 from applications import Build
 from delay import DelayingProxy
-from fleet import HANDLERS, QUEUES, SLOTS, Site, signal_all, until
-from worker import freeze
+from fleet import HANDLERS, QUEUES, SLOTS, Site
+from harness import kill, until
 
 KINDS = ("pipe", "python", "typescript", "rust")
 ROUND_TRIP = 0.08
@@ -92,7 +92,7 @@ class Run:
                 try:
                     until("long jobs in all slots", lambda: len(started()) >= SLOTS)
                 finally:
-                    signal_all(freeze(worker.pid), signal.SIGKILL)
+                    kill(worker)
             dead = [name for db in shards for name in dead_letters(db)]
         return len(dead), len(set(dead) - started())
 

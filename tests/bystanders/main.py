@@ -4,20 +4,13 @@ VTQ is the program (default: target/debug/vtq).
 """
 
 import argparse
-import shutil
-import signal
-import sys
-import tempfile
-import uuid
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from fnmatch import fnmatch
 from pathlib import Path
 
-import psycopg
 import stage
 from faults import FAULTS, KINDS
-from fleet import LEASE, QUEUES, Fleet, Site, Unfinished, interrupted
+from fleet import LEASE, QUEUES, Fleet, Site
+from harness import Unfinished, copy_of, judge_all, log_directory, matches
 from tally import Cost
 
 ROW = "{:<18} {:>6} {:<7} {:>10} {:>8} {:>4} {:>12}  {}"
@@ -38,17 +31,11 @@ class Run:
     rounds: int
 
     def measure(self, case: Case, number: int) -> Cost:
-        database = f"case_{uuid.uuid4().hex}"
         directory = self.directory / f"{case.fault}.{case.leases}.{case.kind}.{number}"
-        with psycopg.connect(self.site.server.url("postgres"), autocommit=True) as admin:
-            admin.execute(f"CREATE DATABASE {database} TEMPLATE drill")
-            try:
-                with Fleet(self.site, case.kind, database, directory) as fleet:
-                    FAULTS[case.fault].inject(fleet, case.leases * LEASE)
-                    fleet.drain()
-                    return fleet.tally.cost(fleet.starts(), fleet.dead_letters())
-            finally:
-                admin.execute(f"DROP DATABASE {database} WITH (FORCE)")
+        with copy_of("drill", self.site.server.url("postgres")) as database, Fleet(self.site, case.kind, database, directory) as fleet:
+            FAULTS[case.fault].inject(fleet, case.leases * LEASE)
+            fleet.drain()
+            return fleet.tally.cost(fleet.starts(), fleet.dead_letters())
 
     def judge(self, case: Case) -> tuple[str, bool]:
         """Returns the case's row, and whether it has passed. A busy machine can cause a long wait, but no other harm."""
@@ -64,19 +51,6 @@ class Run:
         verdict = ("ok" if has_passed else "FAILED") + (f" in round {number}" if number > 1 else "")
         figures = (cost.bystanders, cost.repeated, cost.dead, f"{cost.longest_wait:.1f} s")
         return ROW.format(case.fault, case.leases, case.kind, *figures, verdict), has_passed
-
-    def judge_all(self, cases: list[Case], parallel: int) -> int:
-        """Prints the table, and returns the number of failed cases."""
-        print(ROW.format("fault", "leases", "worker", "bystanders", "repeated", "dead", "longest wait", ""))
-        failed_ct = 0
-        with ThreadPoolExecutor(parallel) as pool:
-            try:
-                for row, has_passed in pool.map(self.judge, cases):
-                    print(row)
-                    failed_ct += not has_passed
-            finally:
-                interrupted.set()
-        return failed_ct
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -95,7 +69,7 @@ def parse_arguments() -> argparse.Namespace:
         for name, fault in FAULTS.items()
         for leases in arguments.leases or fault.leases
         for kind in fault.kinds
-        if kind in arguments.worker and any(fnmatch(name, pattern) for pattern in arguments.fault)
+        if kind in arguments.worker and matches(name, arguments.fault)
     ]
     if not arguments.cases:
         parser.error("no fault and worker match: --help lists them")
@@ -104,23 +78,16 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def main() -> int:
+def main() -> None:
     arguments = parse_arguments()
-    # The server must also stop when the gate ends this program.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    directory = Path(tempfile.mkdtemp(prefix="vtq-bystanders-"))
     connections = CONNECTIONS_PER_CASE * arguments.parallel
-    with stage.database(connections) as server, server.pooler() as port:
+    with log_directory("bystanders") as directory, stage.database(connections) as server, server.pooler() as port:
         for queue in QUEUES:
             stage.ask(f"SELECT vtq.create_queue('{queue}', jsonb_build_object('visibility_timeout', {LEASE}))")
         site = Site(server, port, Path(stage.VTQ).resolve(), arguments.rust_worker.resolve(), arguments.tree.resolve())
-        failed_ct = Run(site, directory, arguments.rounds).judge_all(arguments.cases, arguments.parallel)
-    if failed_ct:
-        print(f"{failed_ct} of {len(arguments.cases)} cases failed. The logs are in {directory}")
-        return 1
-    shutil.rmtree(directory)
-    return 0
+        print(ROW.format("fault", "leases", "worker", "bystanders", "repeated", "dead", "longest wait", ""))
+        judge_all(Run(site, directory, arguments.rounds).judge, arguments.cases, arguments.parallel)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -6,7 +6,8 @@ from typing import Any
 
 import psycopg
 import pytest
-from cluster import ROOT, Cluster, until
+from cluster import ROOT, Cluster
+from harness import until
 from load import worker
 from psycopg.types.json import Jsonb
 

@@ -6,12 +6,12 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import psycopg
+from harness import until
 
 ROOT = Path(__file__).resolve().parents[2]
 VTQ = os.environ.get("VTQ", str(ROOT / "target/debug/vtq"))
@@ -35,15 +35,6 @@ CREATE ROLE shop_app LOGIN;
 CREATE ROLE shop_worker LOGIN;
 ALTER ROLE shop_owner SET citus.enable_ddl_propagation = off;
 """
-
-
-def until(what: str, condition: Callable[[], Any], limit: float = 180) -> Any:
-    """Returns the first true value of the condition. The limit only ends a run that hangs."""
-    deadline = time.monotonic() + limit
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"gave up waiting until {what}"
-        time.sleep(0.05)
-    return value
 
 
 class Node:

@@ -5,7 +5,8 @@ from typing import Any
 
 import psycopg
 from calls import key_on
-from cluster import Cluster, Node, until
+from cluster import Cluster, Node
+from harness import until
 from psycopg.types.json import Jsonb
 
 

@@ -8,7 +8,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from cluster import ROOT, VTQ, Cluster, until
+from cluster import ROOT, VTQ, Cluster
+from harness import until
 
 HERE = Path(__file__).parent
 

@@ -6,7 +6,8 @@ import time
 from collections import defaultdict
 
 from calls import key_on
-from cluster import Cluster, until
+from cluster import Cluster
+from harness import until
 from load import worker
 
 SEND = "SELECT msg_id FROM vtq.enqueue(jsonb_build_object('queue', %s::text, 'payload', 1, 'exclusive_key', %s::text))"

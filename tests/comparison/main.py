@@ -7,28 +7,21 @@ Each runs with its own packages.
 import argparse
 import itertools
 import os
-import shutil
-import signal
-import sys
-import tempfile
-import uuid
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
-from fnmatch import fnmatch
+from functools import partial
 from pathlib import Path
 
 import releases
 import stage
 import table
 from applications import APPLICATIONS, Application, Build
+from harness import Unfinished, copy_of, judge_all, log_directory, matches
 from releases import RELEASE
+from rounds import Rounds
 from scenarios import SCENARIOS, play
-from trial import Trial, Unfinished, interrupted
+from trial import Trial
 from verdict import Counts, failures, regressions
-
-# Processes race for ports and jobs, so a case is worse only if each of this many trials is worse than each of the release's.
-ROUNDS = 3
 
 Case = tuple[Application, str]
 
@@ -50,53 +43,33 @@ class Comparison:
 
     def measure(self, case: Case, build: Build, number: int) -> Counts:
         application, scenario = case
-        database = f"trial_{uuid.uuid4().hex}"
-        stage.ask(f"CREATE DATABASE {database} TEMPLATE {build.name}")
         directory = self.directory / f"{application.name}.{scenario}.{build.name}.{number}"
-        try:
-            with closing(Trial(application, build, self.server.url(database), directory)) as trial:
-                try:
-                    play(scenario, trial)
-                except Unfinished as error:
-                    return trial.count(str(error))
-                return trial.count()
-        finally:
-            stage.ask(f"DROP DATABASE {database} WITH (FORCE)")
-
-    def compare(self, case: Case) -> tuple[str, list[str]]:
-        """Returns the case's row of the table, and its problems."""
-        application, scenario = case
-        previous: list[Counts] = []
-        current: list[Counts] = []
-        for number in range(1, ROUNDS + 1):
-            previous.append(self.measure(case, self.previous, number))
-            current.append(self.measure(case, self.current, number))
-            if problems := list(failures(current[-1])):
-                pair = (previous[-1], current[-1])
-                break
-            pair = min(itertools.product(previous, current), key=lambda each: any(regressions(application, *each)))
-            problems = list(regressions(application, *pair))
-            if not problems:
-                break
-        row = f"{table.row(application.name, scenario, *pair)}  {'FAILED' if problems else 'ok'}"
-        if number > 1:
-            row += f" in round {number}"
-        if pair[0].error:
-            row += f" (on {RELEASE}: {pair[0].error})"
-        return row, [f"{application.name}, {scenario}: {problem}" for problem in problems]
-
-    def compare_all(self, cases: list[Case], parallel: int) -> list[str]:
-        """Prints the table, and returns the problems."""
-        print(f"Each cell is {RELEASE}/work tree.\n{table.heading()}")
-        problems = []
-        with ThreadPoolExecutor(parallel) as pool:
+        with (
+            copy_of(build.name, self.server.url("postgres")) as database,
+            closing(Trial(application, build, self.server.url(database), directory)) as trial,
+        ):
             try:
-                for row, found in pool.map(self.compare, cases):
-                    print(row)
-                    problems += found
-            finally:
-                interrupted.set()
-        return problems
+                play(scenario, trial)
+            except Unfinished as error:
+                return trial.count(str(error))
+            return trial.count()
+
+    def compare(self, case: Case) -> tuple[str, bool]:
+        """Returns the case's row of the table, and whether it has passed."""
+        application, scenario = case
+        rounds = Rounds(
+            partial(self.measure, case, self.previous),
+            partial(self.measure, case, self.current),
+            has_failed=lambda now: any(failures(now)),
+            is_worse=lambda before, now: any(regressions(application, before, now)),
+        )
+        wrong = rounds.run()
+        before, now = rounds.previous[-1], wrong or rounds.current[-1]
+        remarks = [*failures(now), *regressions(application, before, now)] if wrong else []
+        if skipped := next((failure for each in rounds.previous for failure in failures(each)), None):
+            remarks.append(f"starts and imports are not compared, because on {RELEASE}: {skipped}")
+        row = f"{table.row(application.name, scenario, before, now)}  {'FAILED' if wrong else 'ok'} in {rounds.summary()}"
+        return "\n    ".join([row, *remarks]), not wrong
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -109,8 +82,7 @@ def parse_arguments() -> argparse.Namespace:
     arguments.cases = [
         (application, scenario)
         for application, scenario in itertools.product(APPLICATIONS, SCENARIOS)
-        if any(fnmatch(application.name, pattern) for pattern in arguments.application)
-        and any(fnmatch(scenario, pattern) for pattern in arguments.scenario)
+        if matches(application.name, arguments.application) and matches(scenario, arguments.scenario)
     ]
     if not arguments.cases:
         parser.error("no application and scenario match: --help lists them")
@@ -119,25 +91,18 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def main() -> int:
+def main() -> None:
     arguments = parse_arguments()
-    # The server must also stop when the gate ends this program.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    directory = Path(tempfile.mkdtemp(prefix="vtq-comparison-"))
-    source = directory / "source"
-    releases.extract(source)
-    previous = Build("previous", Path(os.environ["VTQ_PREVIOUS"]).resolve(), source, directory / "previous")
-    current = Build("current", Path(stage.VTQ).resolve(), releases.ROOT, directory / "current")
-    with stage.database() as server:
+    with log_directory("comparison") as directory, stage.database() as server:
+        source = directory / "source"
+        releases.extract(source)
+        previous = Build("previous", Path(os.environ["VTQ_PREVIOUS"]).resolve(), source, directory / "previous")
+        current = Build("current", Path(stage.VTQ).resolve(), releases.ROOT, directory / "current")
         comparison = Comparison(server, previous, current, directory)
         comparison.prepare()
-        problems = comparison.compare_all(arguments.cases, arguments.parallel)
-    if problems:
-        print("", *problems, f"The logs and the events are in {directory}", sep="\n")
-        return 1
-    shutil.rmtree(directory)
-    return 0
+        print(f"{len(arguments.cases)} of {len(APPLICATIONS) * len(SCENARIOS)} cases. Each cell is {RELEASE}/work tree.\n{table.heading()}")
+        judge_all(comparison.compare, arguments.cases, arguments.parallel)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

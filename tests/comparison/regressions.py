@@ -9,14 +9,13 @@ import shlex
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
 import psycopg
 import stage
 from delay import DelayingProxy
+from harness import until
 
 SLOTS = 5
 ROUND_TRIP = 0.06
@@ -43,21 +42,13 @@ class Build:
         self.db.execute("SELECT vtq.send(%s, '1', max_attempts => %s) FROM generate_series(1, %s)", [queue, attempts, count])
 
 
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        if time.monotonic() > deadline:
-            raise SystemExit(f"timed out waiting until {what}")
-        time.sleep(0.005)
-
-
 def kill_as_last_attempts_are_read(queue: str, build: Build) -> int:
     """Returns how many jobs with one attempt a distant worker has leased beyond twice its slots. The kill dead-letters them."""
     build.db.execute("SELECT vtq.create_queue('later')")
     build.send("orders", 300, attempts=5)
     build.send(queue, 100, attempts=1)
     with stage.beside(build.worker(build.distant_url, "orders, later", "--vt=10m", "--pipe", REPLYING)) as worker:
-        wait_until("jobs with one attempt are read", lambda: build.count(f"vtq.{queue} WHERE max_attempts = 1 AND read_ct > 0"))
+        until("jobs with one attempt are read", lambda: build.count(f"vtq.{queue} WHERE max_attempts = 1 AND read_ct > 0"))
         worker.kill()
     return max(0, build.count(f"vtq.{queue} WHERE max_attempts = 1 AND vt > now()") - 2 * SLOTS)
 

@@ -5,7 +5,8 @@ import signal
 from collections.abc import Callable
 from contextlib import suppress
 
-from trial import Trial, Unfinished
+from harness import Unfinished
+from trial import Trial
 from worker import Worker
 
 LONG_JOBS = 4

@@ -1,8 +1,6 @@
 """One run of an application on one build: what a scenario can do and observe."""
 
 import json
-import threading
-import time
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
@@ -10,6 +8,7 @@ from typing import NamedTuple
 
 import psycopg
 from applications import Application, Build
+from harness import Unfinished, until
 from verdict import Counts
 from worker import Worker
 
@@ -17,13 +16,6 @@ from worker import Worker
 IDLE_SECONDS = 120
 LIMIT_SECONDS = 600
 BAD_KINDS = ("hang", "crash")
-
-# Ends the trials of all threads.
-interrupted = threading.Event()
-
-
-class Unfinished(Exception):
-    """The scenario cannot continue."""
 
 
 class Event(NamedTuple):
@@ -87,17 +79,16 @@ class Trial:
         return Counter(event.msg_id for event in self.events("start"))
 
     def holds_eventually(self, condition: Callable[[], object], idle_seconds: float) -> bool:
-        started_at = time.time()
-        while not condition():
-            for worker in self.running_workers():
-                if worker.process.poll() is not None:
-                    raise Unfinished(f"{worker.name} exited by itself with {worker.process.returncode}")
-            active_at = max(started_at, (self.directory / "events").stat().st_mtime)
-            if time.time() > min(active_at + idle_seconds, started_at + LIMIT_SECONDS):
-                return False
-            if interrupted.wait(0.2):
-                raise KeyboardInterrupt
+        try:
+            until("a condition", lambda: condition() or self.exited_worker(), LIMIT_SECONDS, activity=self.directory / "events", idle=idle_seconds)
+        except Unfinished:
+            return False
+        if worker := self.exited_worker():
+            raise Unfinished(f"{worker.name} exited by itself with {worker.process.returncode}")
         return True
+
+    def exited_worker(self) -> Worker | None:
+        return next((worker for worker in self.running_workers() if worker.process.poll() is not None), None)
 
     def wait_until(self, what: str, condition: Callable[[], object]) -> None:
         if not self.holds_eventually(condition, IDLE_SECONDS):

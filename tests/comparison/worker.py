@@ -1,12 +1,13 @@
 """One worker of an application. It has a separate health port, as in a container."""
 
 import os
-import signal
 import socket
 import subprocess
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+
+from harness import kill
 
 FLAGS = ["--vt=10s", "--drain-timeout=5m", "--verbose"]
 
@@ -37,22 +38,6 @@ class Worker:
         self.process.terminate()
 
     def kill(self) -> None:
-        """Kills all of its processes. They are stopped first, so that none of them reacts to the end of another."""
         self.is_stopped = True
-        if self.process.poll() is None:
-            for pid in reversed(freeze(self.process.pid)):
-                with suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-        self.process.wait()
+        kill(self.process)
         self.reservation.close()
-
-
-def freeze(pid: int) -> list[int]:
-    """Stops a process and its descendants, and returns them."""
-    children: list[int] = []
-    with suppress(OSError):
-        os.kill(pid, signal.SIGSTOP)
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(OSError):
-                children += map(int, (thread / "children").read_text().split())
-    return [pid, *(descendant for child in set(children) for descendant in freeze(child))]

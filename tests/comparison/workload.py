@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import math
 import shlex
 import signal
 import time
@@ -14,7 +15,8 @@ from typing import NamedTuple
 
 import psycopg
 import troubles
-from trial import IDLE_SECONDS, Unfinished, interrupted
+from harness import Unfinished, until
+from trial import IDLE_SECONDS
 from worker import Worker
 
 HANDLER = Path(__file__).with_name("handlers") / "timed.sh"
@@ -175,9 +177,4 @@ class Workload:
         return {msg_id for (msg_id,) in self.db.execute(f"SELECT msg_id FROM vtq.{table}")}
 
     def wait_until(self, what: str, condition: Callable[[], object]) -> None:
-        while not condition():
-            self.replace_crashed_workers()
-            if time.time() > (self.directory / "starts").stat().st_mtime + IDLE_SECONDS:
-                raise Unfinished(f"timed out waiting until {what}")
-            if interrupted.wait(0.1):
-                raise KeyboardInterrupt
+        until(what, lambda: condition() or self.replace_crashed_workers(), math.inf, activity=self.directory / "starts", idle=IDLE_SECONDS)

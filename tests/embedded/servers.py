@@ -5,7 +5,6 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -14,6 +13,7 @@ from typing import Any
 import httpx
 import psycopg
 import stage
+from harness import until
 from recipes import Recipe
 
 OPEN, LONG_JOB, SHORT_JOB, REQUEST, REGISTRATION = range(5)
@@ -32,13 +32,6 @@ CREATE TRIGGER gate BEFORE INSERT ON vtq.orders FOR EACH ROW EXECUTE FUNCTION wa
 CREATE TRIGGER gate BEFORE %s FOR EACH ROW EXECUTE FUNCTION wait_at_gate('job');
 SELECT pg_advisory_lock({LONG_JOB}), pg_advisory_lock({SHORT_JOB}), pg_advisory_lock({REQUEST});
 """
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 90
-    while not condition():
-        assert time.monotonic() < deadline, "gave up waiting"
-        time.sleep(0.05)
 
 
 class Server:
@@ -103,7 +96,7 @@ class Site:
         """Returns a server whose port and worker are up."""
         known = self.workers()
         server = self.launch()
-        until(lambda: server.is_listening() and self.workers() - known)
+        until("the server and its worker", lambda: server.is_listening() and self.workers() - known)
         if len(self.servers) == 1:
             self.db.execute(GATES % self.recipe.write)
         return server
@@ -116,7 +109,7 @@ class Site:
 
     def wait_at(self, gate: int) -> None:
         here = "database = (SELECT oid FROM pg_database WHERE datname = current_database())"
-        until(lambda: self.rows(f"SELECT 1 FROM pg_locks WHERE objid = {gate} AND NOT granted AND {here}"))
+        until("a session at the gate", lambda: self.rows(f"SELECT 1 FROM pg_locks WHERE objid = {gate} AND NOT granted AND {here}"))
 
     def open(self, gate: int) -> None:
         self.db.execute("SELECT pg_advisory_unlock(%s)", [gate])

@@ -14,8 +14,9 @@ from pathlib import Path
 import httpx
 import pytest
 import stage
+from harness import until
 from recipes import RECIPES
-from servers import LONG_JOB, REGISTRATION, REQUEST, SHORT_JOB, Server, Site, until
+from servers import LONG_JOB, REGISTRATION, REQUEST, SHORT_JOB, Server, Site
 
 # Enough for a server to exit, if it does not wait for its remaining work.
 LINGER_SECONDS = 1
@@ -82,7 +83,7 @@ def test_a_stop_of_the_process_group_finishes_a_request_after_the_last_job(site:
     server.stop(os.killpg)
     time.sleep(LINGER_SECONDS)
     site.open(SHORT_JOB)
-    until(lambda: not site.workers() or server.process.poll() is not None)
+    until("the worker to stop", lambda: not site.workers() or server.process.poll() is not None)
     time.sleep(LINGER_SECONDS)
     site.open(REQUEST)
 
@@ -107,7 +108,7 @@ def test_a_killed_engine_is_logged_and_ends_the_server_after_its_requests(site: 
 
     [(engine,)] = site.rows("SELECT pid FROM vtq._worker")
     os.kill(engine, signal.SIGKILL)
-    until(lambda: not server.is_listening())
+    until("the port to close", lambda: not server.is_listening())
     site.open(REQUEST)
 
     response.result()
@@ -124,7 +125,7 @@ def test_a_failed_worker_ends_the_server_although_a_request_stays_open(site: Sit
     site.db.execute("SELECT pg_advisory_lock(%s)", [REGISTRATION])
     server = site.launch()
     site.wait_at(REGISTRATION)
-    until(server.is_listening)
+    until("the port to open", server.is_listening)
     response = begin_request(site, server)
 
     site.open(REGISTRATION)
@@ -140,7 +141,7 @@ def test_a_stop_closes_the_port_while_a_job_is_running(site: Site) -> None:
     site.begin_job(server, SHORT_JOB)
 
     server.stop()
-    until(lambda: not server.is_listening())
+    until("the port to close", lambda: not server.is_listening())
     time.sleep(LINGER_SECONDS)
     site.open(SHORT_JOB)
 
@@ -172,4 +173,4 @@ def test_a_new_server_runs_jobs_beside_a_long_job_of_the_old_one(site: Site) -> 
 
     old.exit_code()
     site.open(LONG_JOB)
-    until(lambda: site.effect_count() >= 2 and not site.unfinished())
+    until("the jobs to end", lambda: site.effect_count() >= 2 and not site.unfinished())

@@ -3,12 +3,10 @@
 import itertools
 import json
 import os
-import signal
 import subprocess
 import threading
-import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,12 +15,11 @@ from typing import Any
 import psycopg
 import stage
 from callers import Callers
-from fleet import Unfinished, signal_all, sleep, starting
+from harness import Unfinished, kill, starting, until
 from service import Service, canonical
-from worker import freeze
 
-# A wait only ends a case that is stuck, so the limit is generous even for a busy machine.
-WAIT_LIMIT = 400
+# This only ends a command that is stuck, so it is generous even for a busy machine.
+COMMAND_LIMIT = 400
 # The default attempts of a job last about 20 minutes.
 DRAIN_LIMIT = 1500
 STREAM_INTERVAL = 0.5
@@ -38,20 +35,6 @@ class Site:
     callers: Callers
     seed: int
     messages: Path
-
-
-def until(what: str, is_so: Callable[[], object], limit: float = WAIT_LIMIT) -> None:
-    deadline = time.monotonic() + limit
-    while not is_so():
-        if time.monotonic() > deadline:
-            raise Unfinished(f"waited in vain for {what}")
-        sleep(0.5)
-
-
-def kill(process: subprocess.Popen[bytes]) -> None:
-    if process.poll() is None:
-        signal_all(freeze(process.pid), signal.SIGKILL)
-        process.wait()
 
 
 class Deployment(ExitStack):
@@ -79,7 +62,7 @@ class Deployment(ExitStack):
         command = [self.site.callers.build.program, *words]
         try:
             ran = subprocess.run(
-                command, env=self.environment, capture_output=True, text=True, timeout=WAIT_LIMIT, check=False
+                command, env=self.environment, capture_output=True, text=True, timeout=COMMAND_LIMIT, check=False
             )
         except subprocess.TimeoutExpired as error:
             raise Unfinished(f"`vtq {' '.join(words)}` did not end") from error

@@ -5,8 +5,9 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable
 
 from callers import visible_part
-from deployment import SHORT_RETRIES, Deployment, until
+from deployment import SHORT_RETRIES, Deployment
 from errors import EXPIRED_TOKEN, LASTING, UNAVAILABLE, Error
+from harness import until
 from service import Service, canonical
 
 SHORTER_TIMES = (*SHORT_RETRIES, "--timeout", "10s")

@@ -6,25 +6,17 @@ VTQ is the program (default: target/debug/vtq).
 import argparse
 import os
 import random
-import shutil
-import signal
-import sys
-import tempfile
-import uuid
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from fnmatch import fnmatch
 from pathlib import Path
 
 import incidents
-import psycopg
 import stage
 import trouble
 from applications import Build
 from callers import ALL_CALLERS, MAIN_CALLERS, Callers
 from deployment import Deployment, Site
 from errors import RATE_LIMITED
-from fleet import Unfinished, interrupted
+from harness import Unfinished, copy_of, judge_all, log_directory, matches
 
 ROOT = Path(__file__).resolve().parents[2]
 SAMPLE = ROOT / "crates/vtq-cli/src/cmd/demo/sample.ndjson"
@@ -76,27 +68,8 @@ class Run:
 
     def judge(self, case: Case) -> tuple[str, bool]:
         """Returns the case's row, and whether it has passed."""
-        database = f"case_{uuid.uuid4().hex}"
-        with psycopg.connect(self.site.server.url("postgres"), autocommit=True) as admin:
-            admin.execute(f"CREATE DATABASE {database} TEMPLATE drill")
-            try:
-                return self.play(case, database)
-            finally:
-                admin.execute(f"DROP DATABASE {database} WITH (FORCE)")
-
-    def judge_all(self, cases: list[Case], parallel: int) -> int:
-        """Prints the table, and returns the number of failed cases."""
-        print(ROW.format("scenario", "worker", "jobs", "delivered", "dead", "requests", "429s", ""))
-        failed_ct = 0
-        with ThreadPoolExecutor(parallel) as pool:
-            try:
-                for row, has_passed in pool.map(self.judge, cases):
-                    print(row)
-                    failed_ct += not has_passed
-            finally:
-                interrupted.set()
-                pool.shutdown(cancel_futures=True)
-        return failed_ct
+        with copy_of("drill", self.site.server.url("postgres")) as database:
+            return self.play(case, database)
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -115,8 +88,7 @@ def parse_arguments() -> argparse.Namespace:
         Case(scenario, caller)
         for scenario, (_, callers) in SCENARIOS.items()
         for caller in callers
-        if any(fnmatch(scenario, pattern) for pattern in arguments.scenario)
-        and any(fnmatch(caller, pattern) for pattern in arguments.worker)
+        if matches(scenario, arguments.scenario) and matches(caller, arguments.worker)
     ]
     if not arguments.cases:
         parser.error("no scenario and worker match: --help lists them")
@@ -127,25 +99,19 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def main() -> int:
+def main() -> None:
     arguments = parse_arguments()
-    # The server must also stop when the gate ends this program.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    directory = Path(tempfile.mkdtemp(prefix="vtq-failures-"))
-    build = Build("tested", Path(stage.VTQ).resolve(), arguments.tree.resolve(), directory / "project")
-    callers = Callers(build, arguments.rust_worker.resolve())
-    if any(case.caller == "typescript" for case in arguments.cases):
-        callers.install_typescript()
-    print(f"{stage.vtq('--version').strip()}, seed {arguments.seed}")
-    with stage.database(CONNECTIONS_PER_CASE * arguments.parallel) as server:
-        site = Site(server, callers, arguments.seed, arguments.messages.resolve())
-        failed_ct = Run(site, directory).judge_all(arguments.cases, arguments.parallel)
-    if failed_ct:
-        print(f"{failed_ct} of {len(arguments.cases)} cases failed. The logs are in {directory}")
-        return 1
-    shutil.rmtree(directory)
-    return 0
+    with log_directory("failures") as directory:
+        build = Build("tested", Path(stage.VTQ).resolve(), arguments.tree.resolve(), directory / "project")
+        callers = Callers(build, arguments.rust_worker.resolve())
+        if any(case.caller == "typescript" for case in arguments.cases):
+            callers.install_typescript()
+        print(f"{stage.vtq('--version').strip()}, seed {arguments.seed}")
+        with stage.database(CONNECTIONS_PER_CASE * arguments.parallel) as server:
+            site = Site(server, callers, arguments.seed, arguments.messages.resolve())
+            print(ROW.format("scenario", "worker", "jobs", "delivered", "dead", "requests", "429s", ""))
+            judge_all(Run(site, directory).judge, arguments.cases, arguments.parallel)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

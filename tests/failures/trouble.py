@@ -1,8 +1,8 @@
 """Scenarios in which the service recovers by itself, so that no job may become a dead letter."""
 
-from deployment import SHORT_RETRIES, Deployment, until
+from deployment import SHORT_RETRIES, Deployment
 from errors import BAD_GATEWAY, HANG, RATE_LIMITED
-from fleet import sleep
+from harness import sleep, until
 from service import RateLimit, canonical
 
 LONG_OUTAGE_SECONDS = 15 * 60

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import psycopg
 import stage
+from harness import until
 
 # The arguments of vtq.send_batch for each kind of key, for the jobs with the numbers n.
 KEYS = {
@@ -55,8 +56,4 @@ def worker(url: str, log: Path) -> Iterator[Callable[[], int]]:
 
 
 def wait_for(count: Callable[[], int], expected: int) -> None:
-    deadline = time.monotonic() + 600
-    while count() < expected:
-        if time.monotonic() > deadline:
-            raise SystemExit(f"the worker has run only {count()} of {expected} jobs")
-        time.sleep(0.05)
+    until(f"{expected} jobs", lambda: count() >= expected, 600)

@@ -1,4 +1,3 @@
-#!/usr/bin/env -S python3 -Bu
 """What an outage costs: 100 messages a second go to a queue with default settings, while every run of its two workers fails.
 
 It prints the queue each minute, and at the end what became of all messages. See stage.py for what it needs.

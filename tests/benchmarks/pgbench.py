@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares vtq's SQL functions with PGMQ's in pgbench: four clients send, read and archive batches of 100 messages.
 
 If VTQ_PREVIOUS is the program of another release, that release's functions are measured too.

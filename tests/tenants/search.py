@@ -1,4 +1,3 @@
-#!/usr/bin/env -S python3 -Bu
 """How long the first page of a search takes in a queue with a million queued messages and a million dead letters.
 
 It then loads the pages that show what is running and what is waiting, each from a new server with empty caches.

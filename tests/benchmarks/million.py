@@ -1,4 +1,3 @@
-#!/usr/bin/env -S python3 -Bu
 """What looking costs in a queue with a million dead letters and a million live messages.
 
 It prints how long commands and pages take, and how much of a core the server spends on a scraper and an open page. See stage.py

@@ -1,4 +1,3 @@
-#!/usr/bin/env -S python3 -Bu
 """Checks that a server with default settings supports many queues: the commands, the web UI, pg_dump and an idle worker.
 
 Each queue has been used, and has the three archive partitions that it can have after weeks of light use. The drill exits with 1

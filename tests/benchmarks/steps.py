@@ -1,4 +1,3 @@
-#!/usr/bin/env -S python3 -Bu
 """Measures what steps cost other messages, and how soon a signal resumes a job. The cases take turns.
 
 VTQ and VTQ_PREVIOUS must be release builds, with and without steps. See stage.py for the other requirements.
