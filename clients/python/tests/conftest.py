@@ -37,6 +37,12 @@ def migrated_url():
     on_server(f"DROP DATABASE {PREFIX} WITH (FORCE)")
 
 
+@pytest.fixture(autouse=True)
+def _no_known_queues(monkeypatch):
+    """Each test has a new database, so it also begins without the queues to which earlier tests have sent."""
+    monkeypatch.setattr("vtq._direct._known", set())
+
+
 @pytest.fixture
 def url(migrated_url):
     """A database with the schema, the queue `default` and the table `effect`. It is reset for each test."""

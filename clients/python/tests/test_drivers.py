@@ -177,8 +177,7 @@ def sqlstate(error):
 
 
 @pytest.mark.parametrize("begin", SYNCHRONOUS)
-def test_a_send_to_a_dropped_queue_has_the_code_of_a_missing_one(app, url, db, begin, monkeypatch):
-    monkeypatch.setattr("vtq._direct._known", set())
+def test_a_send_to_a_dropped_queue_has_the_code_of_a_missing_one(app, url, db, begin):
     note = app.job(kind="note")(lambda text: None)
     with begin(url) as conn:
         note.enqueue(conn, "first")
@@ -191,8 +190,7 @@ def test_a_send_to_a_dropped_queue_has_the_code_of_a_missing_one(app, url, db, b
 
 
 @pytest.mark.parametrize("begin", ASYNCHRONOUS)
-def test_an_asynchronous_send_to_a_dropped_queue_has_that_code_too(app, url, db, begin, monkeypatch):
-    monkeypatch.setattr("vtq._direct._known", set())
+def test_an_asynchronous_send_to_a_dropped_queue_has_that_code_too(app, url, db, begin):
     note = app.job(kind="note")(lambda text: None)
 
     async def send():
@@ -208,8 +206,7 @@ def test_an_asynchronous_send_to_a_dropped_queue_has_that_code_too(app, url, db,
 
 
 @pytest.mark.parametrize("options", [{}, {"max_attempts": 3, "timeout": 60, "backoff": {"base": 1}, "delay": 5}])
-def test_later_sends_plan_nothing_and_store_the_same_message(app, db, options, monkeypatch):
-    monkeypatch.setattr("vtq._direct._known", set())
+def test_later_sends_plan_nothing_and_store_the_same_message(app, db, options):
     note = app.job(kind="note", headers={"tenant": AWKWARD}, **options)(lambda text: None)
     for _ in range(20):
         assert note.enqueue(db, f"{AWKWARD}\n").outcome == "sent"
