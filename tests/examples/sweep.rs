@@ -1,7 +1,7 @@
 //! The Rust side of `tests/benchmarks/sweep.py`. It reads one call per line, and answers with the seconds or with null.
 
 use std::error::Error;
-use std::io;
+use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
@@ -85,7 +85,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let vtq = Vtq::connect_from_env().await?;
     for line in io::stdin().lines() {
         let call: Call = serde_json::from_str(&line?)?;
-        println!("{}", Value::from(call.time(&vtq).await?));
+        writeln!(io::stdout(), "{}", Value::from(call.time(&vtq).await?))?;
     }
     Ok(())
 }

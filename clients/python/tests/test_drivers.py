@@ -1,6 +1,7 @@
 """Each driver enqueues and acknowledges in the caller's transaction. Django is in test_django.py."""
 
 import asyncio
+import enum
 import json
 from contextlib import asynccontextmanager, closing, contextmanager, suppress
 
@@ -219,6 +220,13 @@ def test_later_sends_plan_nothing_and_store_the_same_message(app, db, options):
     assert "PLANNER STATISTICS" not in notices
     stored = "SELECT DISTINCT message, headers, max_attempts, policy, vt - enqueued_at FROM vtq.default"
     assert len(rows(db, stored)) == 1
+
+
+def test_later_sends_accept_a_member_of_an_enum_as_the_queue(app, db):
+    queues = enum.Enum("Queue", {"MAIN": "default"}, type=str)
+    note = app.job(kind="note", queue=queues.MAIN)(lambda text: None)
+
+    assert [note.enqueue(db, "text") for _ in range(3)] == [1, 2, 3]
 
 
 def define_album(app):

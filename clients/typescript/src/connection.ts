@@ -138,6 +138,8 @@ interface DriverError {
   message?: unknown;
   cause?: DriverError;
   original?: DriverError;
+  driverError?: DriverError;
+  meta?: { driverAdapterError?: DriverError };
 }
 
 /** Returns the codes of a driver's error, one of which may be its SQLSTATE. */
@@ -150,9 +152,15 @@ export function sqlStatesOf(error: unknown): string[] {
 
 /** If a queue's own function is missing, gives the error the code for a missing queue, and returns that queue. */
 function reportMissingQueue(error: DriverError): string | undefined {
-  const parts = [error, error.cause, error.original].filter((part) => part !== undefined);
+  const wrapped = [error.cause, error.original, error.driverError, error.meta?.driverAdapterError?.cause];
+  const parts = [error, ...wrapped].filter((part) => part !== undefined);
   const queue = QUEUE_FUNCTION.exec(parts.map(({ message }) => String(message)).join())?.[1];
-  for (const part of parts) if (queue && part.code === '42883') Reflect.set(part, 'code', 'VT001');
+  for (const part of queue ? parts : []) {
+    for (const key of ['code', 'originalCode', 'message']) {
+      const value: unknown = Reflect.get(part, key);
+      if (typeof value === 'string') Reflect.set(part, key, value.replace(/^42883$|(?<=Code: `)42883/, 'VT001'));
+    }
+  }
   return queue;
 }
 
@@ -165,7 +173,7 @@ function explainMissingSchema(error: unknown): void {
   const queue = codes.includes('42883') ? reportMissingQueue(error as DriverError) : undefined;
   const advice = queue ? `queue "${queue}" does not exist` : Object.entries(ADVICE).find(([state]) => codes.includes(state))?.[1];
   if (!advice) return;
-  const explained = `${message}\n${advice}`;
+  const explained = `${(error as Error).message}\n${advice}`;
   Reflect.set(error as object, 'message', explained);
   // Node.js prints the stack, which usually has its own copy of the message.
   const value = stack?.includes(message) ? stack.replace(message, () => explained) : `${explained}\n${stack ?? ''}`;

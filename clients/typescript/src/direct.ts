@@ -1,8 +1,6 @@
 // Sends one message through its queue's own function. `vtq.enqueue` would plan another statement for each call.
 
 const OPTIONS = new Set(['delay', 'visible_at', 'priority', 'max_attempts', 'backoff', 'timeout', 'expires_at']);
-/** Each queue has its own statements, which some drivers keep prepared. */
-const MAX_QUEUES = 16;
 
 /** A send to each of these queues has succeeded, so its name is valid. */
 const known = new Set<string>();
@@ -23,7 +21,7 @@ FROM vtq._described_options($4::text::jsonb, 'the message') AS o`;
 export async function noteOutcome<Result>(queue: string, sending: Promise<Result>): Promise<Result> {
   try {
     const result = await sending;
-    if (known.size < MAX_QUEUES) known.add(queue);
+    known.add(queue);
     return result;
   } catch (error) {
     known.delete(queue);

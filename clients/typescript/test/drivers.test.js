@@ -60,7 +60,9 @@ for (const [queue, open] of Object.entries(libraries)) {
       assert.equal((await rows(stored)).length, 1);
 
       await rows("SELECT vtq.drop_queue('dropped')");
-      await assert.rejects(job.enqueue(db, null, options), /queue "dropped" does not exist/);
+      const error = await job.enqueue(db, null, options).catch((thrown) => thrown);
+      assert.match(error.message, /queue "dropped" does not exist/);
+      assert.match(`${error.code} ${error.cause?.code} ${error.original?.code} ${error.message}`, /VT001/);
     }
   });
 

@@ -22,7 +22,8 @@ def statement(queue: str, options: Collection[str]) -> str | None:
     """Returns `None` if the message needs `vtq.enqueue`."""
     if queue not in _known or not _OPTIONS.issuperset(options):
         return None
-    return (_WITH_OPTIONS if options else _PLAIN).format(queue)
+    # `format` would write the name of an enum's member, and not its value.
+    return (_WITH_OPTIONS if options else _PLAIN).replace("{}", queue)
 
 
 def note_success(queue: str) -> None:
