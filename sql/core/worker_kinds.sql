@@ -14,10 +14,12 @@ $$;
 
 -- vtq._has_other_kind: whether another live worker of a queue has a handler for a different kind.
 --   holder   the number of the worker that asks
+--   raises   55P03 if vtq._worker is locked, because a job waits for the answer
 CREATE OR REPLACE FUNCTION vtq._has_other_kind(queue text, kind text, holder integer)
 RETURNS boolean
 LANGUAGE sql
 SET search_path = pg_catalog
+SET lock_timeout = '300ms'
 AS $$
     SELECT EXISTS (
         SELECT FROM vtq._worker AS w

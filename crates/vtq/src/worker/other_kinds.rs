@@ -65,8 +65,12 @@ impl OtherKinds {
             return Ok(*exist);
         }
         let (what, statement) = ("compare the workers' kinds", "SELECT vtq._has_other_kind($1, $2, $3)");
-        let exist =
-            vtq.values::<bool>(what, statement, &[&queue.as_str(), &kind, &holder]).await?.contains(&true);
+        let exist = match vtq.values::<bool>(what, statement, &[&queue.as_str(), &kind, &holder]).await {
+            Ok(values) => values.contains(&true),
+            // No worker can register while their table is locked, and one that is not known does not count as live.
+            Err(error) if error.is_lock_timeout() => answers.get(queue).is_some_and(|(_, exist)| *exist),
+            Err(error) => return Err(error),
+        };
         answers.insert(queue.clone(), (Instant::now(), exist));
         Ok(exist)
     }
