@@ -198,8 +198,9 @@ pub(crate) async fn buffers(s: &Session, sql: &str) -> u64 {
         let analyzed_at = async || s.client.query_one(&probe, &[]).await.unwrap().get::<_, String>(0);
         let before = analyzed_at().await;
         // The first run in a session also reads the catalogue, and compiles the functions.
-        s.run(&format!("BEGIN; {sql}; ROLLBACK")).await;
-        s.run("BEGIN").await;
+        // Some reads take a path by chance, so both runs have the same seed.
+        s.run(&format!("BEGIN; SELECT setseed(0.5); {sql}; ROLLBACK")).await;
+        s.run("BEGIN; SELECT setseed(0.5)").await;
         let plan = explain(&s.client, sql, &[]).await;
         if analyzed_at().await == before || repeats_left == 0 {
             s.run("COMMIT").await;
