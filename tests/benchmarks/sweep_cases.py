@@ -28,7 +28,7 @@ SENDS = {
     "visible_at": Case("send", {"visible_at": LATER}),
     "priority": Case("send", {"priority": 10}),
     "max_attempts": Case("send", {"max_attempts": 3}),
-    "backoff": Case("send", {"backoff": {"base": 1}}),
+    "backoff": Case("send", {"backoff": {"kind": "fixed", "base": 1}}),
     "timeout": Case("send", {"timeout": 60}),
     "expires_at": Case("send", {"expires_at": LATER}),
     "retry_until": Case("send", {"retry_until": LATER}),
