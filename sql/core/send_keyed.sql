@@ -48,7 +48,7 @@ DECLARE
     kinds text[];
     tried_id bigint;
     ids bigint[];
-    -- For each message that is certain to be skipped, the one that has its key.
+    -- For each message that is certain to be skipped, or that has already replaced it, the one that has its key.
     holder_ids bigint[];
     -- For each replacement that a later one overwrites, the position of the first message with its key.
     first_places integer[];
@@ -140,7 +140,10 @@ BEGIN
         IF conflict_action = 'skip' THEN
             holder_ids := vtq._certain_holders(queue, unique_keys, kinds, ids);
         ELSIF conflict_action = 'replace' THEN
-            first_places := vtq._overwritten_places(unique_keys, kinds);
+            holder_ids := vtq._replace_untouched(
+                queue, unique_keys, kinds, ids, messages, headers, delay, visible_at, max_wait, expires_at, retry_until
+            );
+            first_places := CASE WHEN holder_ids IS NULL THEN vtq._overwritten_places(unique_keys, kinds) END;
         END IF;
     END IF;
     FOR i IN 1..cardinality(drafts) LOOP
@@ -150,7 +153,7 @@ BEGIN
         tried_id := NULL;
         IF holder_ids[i] IS NOT NULL THEN
             msg_id := holder_ids[i];
-            outcome := 'skipped';
+            outcome := CASE conflict_action WHEN 'replace' THEN 'replaced' ELSE 'skipped' END;
         ELSIF msg_id IS NULL AND written_ids[first_places[i]] IS NOT NULL THEN
             msg_id := written_ids[first_places[i]];
             outcome := 'replaced';

@@ -91,11 +91,10 @@ BEGIN
             CONTINUE WHEN outcome IS NULL;
         ELSIF on_conflict = 'replace' AND NOT holder.is_in_flight THEN
             outcome := 'replaced';
-            due := coalesce(at + delay, visible_at, CASE WHEN holder.is_held_back THEN at END);
-            IF due IS NOT NULL THEN
-                due := least(due, coalesce(holder.debounce_until, holder.enqueued_at + max_wait));
-                due := CASE WHEN due > at THEN due ELSE least(holder.ready_at, at) END;
-            END IF;
+            due := vtq._replacement_due(
+                coalesce(at + delay, visible_at, CASE WHEN holder.is_held_back THEN at END),
+                coalesce(holder.debounce_until, holder.enqueued_at + max_wait), holder.ready_at, at
+            );
             -- A message in a lane is due when its turn comes. A delay can postpone it only before it is admitted.
             EXECUTE format($sql$
                 UPDATE vtq.%1$I AS m
@@ -479,3 +478,11 @@ BEGIN
     END IF;
 END;
 $$;
+
+-- vtq._replacement_due: when a replaced message is due; null if the send does not change that.
+--   wanted   the time that the send gives
+--   latest   the limit of max_wait
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._replacement_due(wanted timestamptz, latest timestamptz, ready_at timestamptz, at timestamptz)
+RETURNS timestamptz LANGUAGE sql IMMUTABLE PARALLEL SAFE
+AS $$ SELECT CASE WHEN wanted IS NULL THEN NULL WHEN least(wanted, latest) > at THEN least(wanted, latest) ELSE least(ready_at, at) END $$;

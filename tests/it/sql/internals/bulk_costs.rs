@@ -98,3 +98,60 @@ async fn repeated_key_writes_only_its_last_payload() {
     );
     assert!(buffers(&s, &format!("SELECT * FROM {call}")).await < 500);
 }
+
+#[tokio::test]
+async fn distinct_keys_are_replaced_together() {
+    let s = Session::with_queue("{}").await;
+    let options = r#"{"queue": "q", "kind": "k", "on_conflict": "replace", "delay": 60}"#;
+    s.run(&format!("SELECT {}", enqueue("'unique_key', n::text, 'payload', 0", options))).await;
+
+    run_cheaply(&s, &format!("SELECT {}", enqueue("'unique_key', n::text", options))).await;
+
+    assert_eq!(s.count("vtq.q WHERE message = to_jsonb(msg_id)").await, COUNT);
+}
+
+#[tokio::test]
+async fn bulk_replace_stores_what_single_replaces_store() {
+    let earlier = [
+        "SELECT",
+        "SELECT vtq.signal('Q', 2, 'go')",
+        "SELECT vtq.run_now('Q', 2), vtq.read('Q')",
+        "SELECT vtq.request_result('Q', 2)",
+        "UPDATE vtq.Q SET expires_at = now() WHERE msg_id = 2",
+    ];
+    let options = [
+        "{}",
+        r#"{"delay": "5h", "headers": {"a": 1}}"#,
+        r#"{"delay": "5h", "max_wait": "5h"}"#,
+        r#"{"visible_at": "2000-01-01T00:00:00Z", "expires_at": "2100-01-01T00:00:00Z"}"#,
+    ];
+    let message = "jsonb_build_object('payload', n * 10, 'unique_key', n::text)";
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.create_queue('bulk'), vtq.create_queue('single')").await;
+    for (change, given) in earlier.into_iter().flat_map(|change| options.map(|given| (change, given))) {
+        let mut stored = Vec::new();
+        for (queue, part) in [("bulk", "0"), ("single", "n")] {
+            let defaults =
+                format!(r#"'{{"queue": "{queue}", "kind": "k", "on_conflict": "replace"}}'::jsonb"#);
+            s.run(&format!(
+                r#"BEGIN; ALTER SEQUENCE vtq._{queue}_seq RESTART;
+                SELECT vtq.enqueue({message} || '{{"payload": 0, "delay": "1h"}}', {defaults}) FROM generate_series(1, 3) AS n"#
+            ))
+            .await;
+            s.run(&change.replace('Q', queue)).await;
+            let outcomes = format!(
+                "SELECT e.outcome FROM (
+                    SELECT jsonb_agg({message}) FROM generate_series(1, 4) AS n GROUP BY {part}::int ORDER BY min(n)
+                ) AS p (messages), vtq.enqueue(p.messages, {defaults} || '{given}') AS e"
+            );
+            let rows = format!(
+                "SELECT row(unique_key, message, headers, is_key_free, started_read_ct, expires_at > now(), debounce_until IS NULL,
+                    round(extract(epoch FROM ready_at - now()) / 3600), round(extract(epoch FROM vt - now()) / 3600))::text
+                FROM vtq.{queue} ORDER BY unique_key, msg_id"
+            );
+            stored.push((s.values::<String>(&outcomes).await, s.values::<String>(&rows).await));
+            s.run("ROLLBACK").await;
+        }
+        assert_eq!(stored[0], stored[1], "{change}, {given}");
+    }
+}
