@@ -3,7 +3,7 @@
 -- vtq._replace_untouched: gives the holders of keys their new payloads, if all of them are only waiting for their first delivery.
 --   keys, kinds, msg_ids, messages, headers   of the new messages, paired by position. One that was inserted has a msg_id
 --   delay .. retry_until   as in vtq.send
---   returns  for each message, the holder that it has replaced; null where vtq._take_unique must decide
+--   returns  for each message, the holder that it has replaced. Null if vtq._take_unique must handle them all
 --   writes   vtq.<queue>, vtq._result
 --   index    _<queue>_held, primary key
 -- Replacing only some holders first would lock them out of order, and could deadlock with another send of sorted keys.
@@ -28,34 +28,35 @@ SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
-    at CONSTANT timestamptz := clock_timestamp();
+    -- Each key has its own time, so that delayed messages become due in the order of the send.
     search CONSTANT text := $sql$
         SELECT array_agg(h.msg_id) AS ids, array_agg(h.due) AS dues, bool_or(h.due < h.ready_at) AS is_earlier,
             array_agg(h.msg_id) FILTER (WHERE vtq._wants_result(h.is_awaited)) AS awaited_ids,
             bool_and(k.msg_id IS NOT NULL OR h.msg_id IS NOT NULL) AS is_complete
-        FROM unnest($1, $2, $3) AS k (key, kind, msg_id)
+        FROM (SELECT u.*, clock_timestamp() AS at FROM unnest($1, $2, $3) AS u (key, kind, msg_id) OFFSET 0) AS k
         LEFT JOIN LATERAL (
             SELECT m.msg_id, m.ready_at, m.is_awaited,
-                vtq._replacement_due($5, coalesce(m.debounce_until, m.enqueued_at + $6), m.ready_at, $4) AS due
+                vtq._replacement_due(coalesce(k.at + $4, $5), coalesce(m.debounce_until, m.enqueued_at + $6), m.ready_at, k.at) AS due
             FROM vtq.%I AS m
             WHERE k.msg_id IS NULL AND m.unique_key = k.key AND vtq._holds_key(m) AND m.unique_kind IS NOT DISTINCT FROM k.kind
                 AND m.lane IS NULL AND NOT vtq._was_delivered(m) AND vtq._is_held_back(m) IS NOT TRUE
-                AND (vtq._deadline(m) <= $4) IS NOT TRUE AND vtq._step_run(m) = vtq._position_at(m.enqueued_at)
+                AND (vtq._deadline(m) <= k.at) IS NOT TRUE AND vtq._step_run(m) = vtq._position_at(m.enqueued_at)
             LIMIT 1 %s
         ) AS h ON true
     $sql$;
+    locking text;
     holders record;
 BEGIN
     IF (SELECT count(DISTINCT k.key) < count(k.key) FROM unnest(keys) AS k (key)) THEN
         RETURN NULL;
     END IF;
-    EXECUTE format(search, queue, '') INTO holders USING keys, kinds, msg_ids, at, coalesce(at + delay, visible_at), max_wait;
-    IF NOT holders.is_complete THEN
-        RETURN NULL;
-    END IF;
-    -- A holder that changes meanwhile drops out here.
-    EXECUTE format(search, queue, 'FOR NO KEY UPDATE') INTO holders
-    USING keys, kinds, msg_ids, at, coalesce(at + delay, visible_at), max_wait;
+    -- The second search may wait for its locks, so a third one takes the times again.
+    FOREACH locking IN ARRAY ARRAY['', 'FOR NO KEY UPDATE', 'FOR NO KEY UPDATE'] LOOP
+        EXECUTE format(search, queue, locking) INTO holders USING keys, kinds, msg_ids, delay, visible_at, max_wait;
+        IF NOT holders.is_complete THEN
+            RETURN NULL;
+        END IF;
+    END LOOP;
     IF vtq._may_have_steps() THEN
         IF EXISTS (SELECT FROM vtq._readable_step AS s WHERE s.queue = queue AND s.msg_id = ANY (holders.ids)) THEN
             RETURN NULL;

@@ -111,6 +111,20 @@ async fn distinct_keys_are_replaced_together() {
 }
 
 #[tokio::test]
+async fn replaced_messages_become_due_in_the_order_of_the_send() {
+    let s = Session::with_queue("{}").await;
+    for keys in ["{a,b,c}", "{c,b,a}"] {
+        s.run(&format!(
+            "SELECT vtq.send_batch('q', '{{1,2,3}}', delay => '1 h', unique_keys => '{keys}', on_conflict => 'replace')"
+        ))
+        .await;
+    }
+
+    let due = s.values::<String>("SELECT unique_key FROM vtq.q ORDER BY ready_at, msg_id").await;
+    assert_eq!(due, ["c", "b", "a"]);
+}
+
+#[tokio::test]
 async fn bulk_replace_stores_what_single_replaces_store() {
     let earlier = [
         "SELECT",
