@@ -71,7 +71,7 @@ const MUTATIONS: &[Mutation] = &[
     },
     Mutation {
         rule: "a move skips a superseded message",
-        replacements: &[("NOT vtq._is_superseded(m, %L) AND", "%L <> '' AND")],
+        replacements: &[("WHEN vtq._is_superseded(m, %L) THEN false", "WHEN %L = '' THEN false")],
         features: &[Feature::UniqueKeys, Feature::UntilStarted, Feature::SecondQueue],
         kinds: &[Kind::MoveAll, Kind::PassHour],
         inspects: false,
