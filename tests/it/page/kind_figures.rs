@@ -49,11 +49,12 @@ async fn overview_names_a_failing_kind_and_does_not_advise_a_pause() {
 async fn spike_in_a_kind_that_mostly_succeeds_names_it_too() {
     let site = Site::new().await;
     work(&site, &[("mail", 5), ("sync", 20)], "").await;
-    work(&site, &[("sync", 12)], "sync").await;
+    // A kind is named only if another has run since the minute in which the failures began.
+    work(&site, &[("sync", 12), ("mail", 5)], "sync").await;
+
+    site.shows("/", "Kind “sync” in shop has had more failures than usual").await;
 
     let page = site.see("/").await;
-
-    assert!(page.contains("Kind “sync” in shop has had more failures than usual"), "{page}");
     assert!(!page.contains("Pause the queue"), "{page}");
 }
 
