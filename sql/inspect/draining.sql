@@ -221,7 +221,7 @@ $$;
 --   returns  one row per lane. pace: the time per message; null if the key stands still or lacks workers · pause: the
 --            rest of the sleep or the retry delay of a group's head
 --   index    _<queue>_lanes, _kind_figure_pk, _step_pk, primary key of the attempts
--- The archive has no exclusive keys, so progress shows only in the heads. Under an exclusive key, each outcome frees the
+-- A queue may have no archive, so progress shows only in the heads. Under an exclusive key, each outcome frees the
 -- slot. The head of a group keeps it, so only its first delivery and its suspensions are progress.
 CREATE OR REPLACE FUNCTION vtq._key_paces(setting vtq._queue, lanes text[], at timestamptz)
 RETURNS TABLE (lane text, pace interval, pause interval)

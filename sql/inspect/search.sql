@@ -122,12 +122,12 @@ BEGIN
     END IF;
     RETURN format($sql$coalesce(
         %1$s.msg_id = vtq._search_id(%2$s)
-        OR nullif(concat_ws(' ', %1$s.unique_key, %1$s.group_key, %3$s), '') ~* vtq._search_pattern(%2$s)
+        OR nullif(concat_ws(' ', %1$s.unique_key, %1$s.group_key, %1$s.exclusive_key), '') ~* vtq._search_pattern(%2$s)
         OR %1$s.message @? vtq._search_path(%2$s)
         OR %1$s.headers - '{vtq_dead_letter,vtq_batch_id}'::text[] @? vtq._search_path(%2$s)
-        OR %4$s,
+        OR %3$s,
         false
-    )$sql$, alias, value, CASE place WHEN 'archive' THEN 'NULL' ELSE alias || '.exclusive_key' END, in_error);
+    )$sql$, alias, value, in_error);
 END;
 $$;
 

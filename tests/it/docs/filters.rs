@@ -11,7 +11,7 @@ const FILTERS: &[[&str; 3]] = &[
     ["min_attempts", "`--min-attempts`", "At least this many attempts"],
     ["unique_key", "`--unique-key`", "The key"],
     ["group_key", "`--group-key`", "The key"],
-    ["exclusive_key", "`--exclusive-key`", "The key. The archive has no exclusive keys."],
+    ["exclusive_key", "`--exclusive-key`", "The key"],
     ["error_class", "`--class`", "The latest error since the message was sent or redriven"],
     ["error_code", "`--code`", "The code of that error"],
     [

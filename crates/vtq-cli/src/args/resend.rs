@@ -3,7 +3,7 @@
 /// Send completed messages again, from the archive.
 ///
 /// Each becomes a new message with the header vtq_resent_from, and the command prints its name. It keeps its payload, headers,
-/// priority, unique key and group key. The archive does not store an exclusive key, deadlines or retry options.
+/// priority, keys and retry settings. It has no deadlines, and belongs to no batch.
 ///
 /// Exits with 1 if a message is not in the archive, or if its unique key is taken. To retry dead letters, use `vtq dlq retry`.
 #[derive(Debug, clap::Args)]

@@ -212,7 +212,7 @@ fn actions(data: &PageData<'_>, name: &str, visitor: &Visitor) -> Html {
         }
         ("archive", _) => (
             button(Action::SendWithKey, "resend", "Send again", false, "resend"),
-            "The new message has the same payload, headers, priority, unique key and group. It has no exclusive key or batch.",
+            "The new message has the same payload, headers, priority, keys and retry settings. It has no deadlines or batch.",
         ),
         _ if operation.is_object() && !is_moved_out_of_reach => {
             let (queue, act) = (data.queue, &operation["act"]);

@@ -86,7 +86,7 @@ impl MessageFilter {
         self.with("group_key", key.into())
     }
 
-    /// Matches messages with this exclusive key. The archive does not store this key.
+    /// Matches messages with this exclusive key.
     pub fn exclusive_key(self, key: impl Into<String>) -> Self {
         self.with("exclusive_key", key.into())
     }

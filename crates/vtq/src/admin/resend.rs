@@ -37,7 +37,7 @@ impl FromRow for Resent {
 impl Queue {
     /// Sends an archived message again, as a new message with the header `vtq_resent_from`. The archive does not change.
     ///
-    /// The new message has the original's payload, headers, priority, unique key and group key.
+    /// The new message has the original's payload, headers, priority, keys and retry settings.
     ///
     /// # SQL
     /// `vtq.resend`

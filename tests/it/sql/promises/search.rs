@@ -36,6 +36,16 @@ async fn value_is_found_in_every_queue_state_and_part() {
 }
 
 #[tokio::test]
+async fn completed_message_is_found_by_its_exclusive_key() {
+    let s = Session::with_queue("{}").await;
+    s.run("SELECT vtq.send('q', '1', exclusive_key => 'customer/4711')").await;
+    s.run("SELECT vtq.ack_one('q', msg_id, read_ct) FROM vtq.read('q')").await;
+
+    assert_eq!(found(&s, "4711").await, ["q 1 archive"]);
+    assert_eq!(filtered(&s, "4711").await, [0, 0, 1]);
+}
+
+#[tokio::test]
 async fn word_ends_at_an_escape_or_at_another_script_and_an_id_has_no_leading_zero() {
     let s = Session::with_queue("{}").await;
     s.run(r#"SELECT vtq.send('q', to_jsonb(t)) FROM unnest(ARRAY['"order\n4711"', '订单4711已发货', 'n4711']) AS t"#).await;
