@@ -113,7 +113,7 @@ pub(crate) struct PurgeArgs {
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct OptionArgs {
-    /// Maximum attempts per message, including the first [default: 5]
+    /// Maximum attempts per message, including the first [default: 10]
     ///
     /// 1 to 32767. The message is dead-lettered when its last attempt fails.
     #[arg(long, visible_alias = "max-retries", value_name = "N", value_parser = whole::<u16>(1, 32767))]
