@@ -295,15 +295,17 @@ END;
 $$;
 
 -- vtq._are_valid_headers: whether vtq._check_headers accepts these headers.
+-- The server prepares each operator again for every send, so one JSON path does nearly all the tests.
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._are_valid_headers(headers jsonb)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
 AS $$
-    SELECT CASE jsonb_typeof(headers)
-        WHEN 'object' THEN vtq._is_kind(headers -> 'vtq_kind') IS NOT FALSE
-            AND NOT headers @? 'strict $.keyvalue() ? (@.key starts with "vtq_" && @.key != "vtq_kind" && (@.key != "vtq_topic" || @.value.type() != "string"))'
-        ELSE headers IS NULL
-    END
+    SELECT (
+        headers @? 'strict $ ? (@.type() != "object" || exists(@.keyvalue() ? (
+            @.key starts with "vtq_" && !(@.value.type() == "string" && (@.key == "vtq_kind" && @.value != "" || @.key == "vtq_topic"))
+        )))'
+        OR length(headers ->> 'vtq_kind') > 200
+    ) IS NOT TRUE
 $$;
 
 -- vtq._is_kind: whether a value of the header vtq_kind is valid. Null for SQL null.

@@ -35,6 +35,8 @@ mod family_page;
 mod floors;
 #[cfg(feature = "all-tests")]
 mod front;
+#[cfg(feature = "all-tests")]
+mod headers;
 mod holds;
 #[cfg(feature = "all-tests")]
 mod interrupt;
