@@ -6,7 +6,7 @@
 --   queue .. headers   of the new message
 --   delay              how long from now it would be due; null: it has no delay
 --   max_wait           how far a waiting message may be postponed, counted from its first send
---   unique_kind .. retry_until   of the new message. Each time that is not null replaces that of a waiting message
+--   unique_kind .. retry_until   of the new message. The times that are not null replace a waiting message's
 --   returns  no row if the key is free · msg_id, outcome skipped or replaced: that message has the key, and nothing is
 --            to be inserted · msg_id, outcome superseded: that message awaited a retry and has released the key; the
 --            caller inserts the new message and then calls vtq._supersede
@@ -314,7 +314,7 @@ $$;
 
 -- vtq._superseder: the newer copy that supersedes a message, so that the message must not run again.
 --   queue .. unique_key   of a message that does not hold its key
---   unique_kind   that of the message, if it is not queued
+--   unique_kind   the message's unique_kind, if it is not queued
 --   returns  the msg_id of a newer copy that is queued, has succeeded or was moved; null if there is none
 --   index    _<queue>_held, _<queue>_freed, _taken_pk
 -- An ack removes a queued copy and may record its key in vtq._taken, so one statement checks both tables.

@@ -253,3 +253,25 @@ async fn concurrent_claims_and_reads_deliver_each_message_once() {
 
     assert_eq!(ids, (1..=6000).collect::<Vec<i64>>());
 }
+
+#[tokio::test]
+#[cfg(feature = "all-tests")]
+async fn bulk_replace_takes_its_times_after_it_has_waited_for_a_lock() {
+    let replace = "SELECT outcome FROM vtq.send_batch_report(
+        'q', '{1,2}', delay => '1 h', unique_keys => '{a,b}', on_conflict => 'replace'
+    )";
+    for (expires_at, outcome) in [("NULL", "replaced"), ("clock_timestamp()", "sent")] {
+        let s = Session::with_queue("{}").await;
+        s.run(replace).await;
+        s.run("BEGIN; SELECT FROM vtq.q WHERE unique_key = 'b' FOR UPDATE").await;
+        let second = spawn_blocked(&s, replace).await;
+
+        s.run(&format!("UPDATE vtq.q SET expires_at = {expires_at} WHERE unique_key = 'b'")).await;
+        let unlocked_at: String = s.value("SELECT clock_timestamp()::text").await;
+        s.run("COMMIT").await;
+
+        assert_eq!(second.await.unwrap(), json!([{"outcome": "replaced"}, {"outcome": outcome}]));
+        let early = format!("vtq.q WHERE msg_id = 1 AND ready_at - interval '1 h' < '{unlocked_at}'");
+        assert_eq!(s.count(&early).await, 0, "the wait has used up a part of the delay");
+    }
+}
