@@ -3,7 +3,7 @@
 -- vtq.ack: acknowledges messages, and archives or deletes them according to the queue's on_ack.
 --   queue               queue name
 --   msg_ids, read_cts   the leases, paired by position
---   holder              a worker's number; only that worker's leases are accepted. A failover can undo a read
+--   holder              a worker's number; only that worker's leases are accepted. A server crash can undo a read
 --                       whose handler has already started. The next reader then gets the same read_ct, and only this
 --                       number distinguishes the two. Null: not checked
 --   returns  the acknowledged msg_ids, in order. A missing one had a stale lease: it was redelivered or already has an outcome

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::Client;
 use vtq::{MessageId, Outgoing, Queue, SendOptions, Vtq};
-use vtq_dev::StopMode;
 use vtq_tests::wait_until;
 
 use crate::child::Child;
 use crate::harness::{Dice, RECOVERY, Stage, short_lease};
 use crate::producer::Sent;
 use crate::runs::Run;
-use crate::server::start_after_crash;
 use crate::verdict::{Doubles, number};
 use crate::work::{Fate, Work};
 
@@ -158,39 +156,4 @@ async fn exclusive_key_survives_killed_workers_and_never_runs_twice() {
     work_through_kills(&mut stage, 4, &mut sender).await;
 
     stage.verify_sent(sender.sent, Doubles::Never).await;
-}
-
-/// Each worker has one slot, so only an idle one can read after a crash. The long delay keeps unflushed commits in memory.
-#[tokio::test(flavor = "multi_thread")]
-async fn exclusive_key_has_one_handler_after_a_crash_of_the_server() {
-    let mut stage =
-        Stage::with("exclusive key, server crashed", short_lease(30), |builder| builder.durable()).await;
-    let (url, client) = (stage.cluster.url(), stage.client().await);
-    client.batch_execute("ALTER SYSTEM SET wal_writer_delay = '10s'").await.unwrap();
-    client.batch_execute("SELECT pg_reload_conf()").await.unwrap();
-    stage.concurrency = 1;
-    stage.work(&url);
-    stage.work(&url);
-    let queue = Vtq::connect(&url).await.unwrap().queue("q").unwrap();
-    let (work, mut sent) = (Work { takes_ms: 6000, fate: Fate::Done }, Sent::default());
-
-    for round in 1..=2 {
-        let message = Outgoing::new(&work).unwrap().exclusive_key("tenant");
-        let id = queue.send_batch(&[message], &SendOptions::new()).await.unwrap()[0];
-        sent.acknowledged.extend([(id, Fate::Done)]);
-        wait_until(RECOVERY, "the run", async || stage.runs.len() >= round).await;
-        stage.cluster.stop(StopMode::Immediate).unwrap();
-        start_after_crash(&mut stage.cluster);
-        let client = stage.client().await;
-        assert_eq!(
-            number(&client, "SELECT count(*) FROM vtq.q WHERE read_ct = 0").await,
-            0,
-            "the crash has undone a claim"
-        );
-        stage.settled(&client).await;
-    }
-
-    let overlaps = stage.runs.overlaps_of(|_| ());
-    assert!(overlaps.is_empty(), "the key had two handlers: {overlaps:?}");
-    stage.verify_sent(sent, Doubles::NoRedelivery).await;
 }

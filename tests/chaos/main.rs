@@ -13,6 +13,7 @@ mod backup;
 #[cfg(feature = "chaos")]
 mod batches;
 mod child;
+mod claims;
 mod clock;
 mod deadlines;
 mod failover;

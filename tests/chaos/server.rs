@@ -159,7 +159,7 @@ async fn worker_starts_before_its_database() {
     stage.verify(producer, Doubles::Never).await;
 }
 
-/// `fsync` is on, and the load is committed as always.
+/// `fsync` is on, and the load is committed as always. Claims of plain jobs do not wait for the disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn crashes_lose_no_acknowledged_send() {
     let mut stage = Stage::with("crash, durable", short_lease(5), |builder| builder.durable()).await;
@@ -179,5 +179,5 @@ async fn crashes_lose_no_acknowledged_send() {
         stage.recovered(now()).await;
     }
 
-    stage.verify(producer, Doubles::Never).await;
+    stage.verify(producer, Doubles::Explained).await;
 }

@@ -52,6 +52,7 @@ SELECT * FROM vtq._mark_schedule(NULL::text, NULL::text, NULL::boolean);
 SELECT * FROM vtq._matching_queues(NULL::text[]);
 SELECT * FROM vtq._max_unstarted(NULL::text);
 SELECT * FROM vtq._may_pause(NULL::text, NULL::name);
+SELECT * FROM vtq._needs_flush(NULL::boolean, NULL::integer, NULL::integer);
 SELECT * FROM vtq._new_operation_id();
 SELECT * FROM vtq._no_queue(NULL::text);
 SELECT * FROM vtq._older_workers(NULL::text);
@@ -81,6 +82,7 @@ SELECT * FROM vtq._release_to_isolate(NULL::text, NULL::bigint[], NULL::integer[
 SELECT * FROM vtq._renew_lapsed(NULL::text, NULL::interval, NULL::integer);
 SELECT * FROM vtq._repair_catalog();
 SELECT * FROM vtq._repair_queue(NULL::text, NULL::boolean);
+SELECT * FROM vtq._require_flush();
 SELECT * FROM vtq._restore_queue(NULL::text);
 SELECT * FROM vtq._revision();
 SELECT * FROM vtq._revoke(NULL::text[], NULL::text, NULL::boolean);
@@ -90,6 +92,7 @@ SELECT * FROM vtq._schedule_failed(NULL::text, NULL::bigint, NULL::text, NULL::i
 SELECT * FROM vtq._seconds(NULL::text, NULL::jsonb, NULL::interval, NULL::interval);
 SELECT * FROM vtq._select_queues(NULL::text[]);
 SELECT * FROM vtq._set_call_tokens(NULL::text);
+SELECT * FROM vtq._skip_flush(NULL::integer);
 SELECT * FROM vtq._stored_values(NULL::jsonb);
 SELECT * FROM vtq._totals();
 SELECT * FROM vtq._unsaved_failures(NULL::text, NULL::bigint);

@@ -95,7 +95,7 @@ impl HeldDeliveries {
 
     /// Adds a delivery, and returns the attempt of an older one with the same message ID.
     ///
-    /// The same delivery can arrive twice if a failover has lost its claim. The first handler continues, and the
+    /// The same delivery can arrive twice if a crash or a failover has lost its claim. The first handler continues, and the
     /// second delivery is an error. The same lease belongs to a different message if the queue was dropped and recreated.
     pub(crate) fn begin(&mut self, delivery: HeldDelivery) -> Result<Option<AttemptRecord>, AlreadyHeld> {
         let (queue, lease) = (delivery.record.queue, delivery.record.lease);
