@@ -32,6 +32,7 @@ COMMANDS = [
     "doctor",
     "revoke worker --all",
 ]
+SCRAPES = 4  # within the usual interval of 30 s
 PAGES = ["/metrics", "/", "/workers", "/q/q1"]
 
 
@@ -61,12 +62,16 @@ def run(what: str, command: list[str | Path]) -> bool:
 
 
 def fetch(address: str, path: str, expected: str) -> bool:
-    began = time.monotonic()
-    try:
-        with urllib.request.urlopen(urllib.request.Request(address + path, headers=AUTHORIZATION)) as response:
-            problem = "" if expected in response.read().decode() else f"{expected} is missing"
-    except OSError as error:
-        problem = str(error)
+    began, problem = time.monotonic(), ""
+    # A scrape stops waiting for a slow query, and leaves its result to the next one.
+    for _ in range(SCRAPES if path == "/metrics" else 1):
+        try:
+            with urllib.request.urlopen(urllib.request.Request(address + path, headers=AUTHORIZATION)) as response:
+                problem = "" if expected in response.read().decode() else f"{expected} is missing"
+        except OSError as error:
+            return check(f"GET {path}", began, str(error))
+        if not problem:
+            break
     return check(f"GET {path}", began, problem)
 
 
