@@ -130,6 +130,11 @@ export class Attempt implements Context {
     this.#chain = chain;
   }
 
+  /** Call it when the chain has ended. This object may be in V8's old generation, and would move the parsed payload there too. */
+  end(): void {
+    this.#chain = undefined;
+  }
+
   /** Call it with the error that has ended the handler. */
   finishSteps(error: unknown): Promise<void> | undefined {
     return this.#steps?.fail(error, this);

@@ -177,6 +177,7 @@ export class Dispatcher {
       outcome = isUndecodable ? { outcome: 'undecodable', error: reportOf(error) } : outcomeOf(error, ctx.stepsToReopen(error));
       if (outcome.outcome !== 'defer' && !ctx.isSuspended && !ctx.isAbortion(error)) run.failure = { error };
     }
+    ctx.end();
     outcome = ctx.suspension ?? outcome;
     if (!outcome && !ctx.isCancelled) this.#runs.delete(id);
     const line = outcome ? outcomeLine(id, ctx, outcome) : doneLine(id, ctx, result);
