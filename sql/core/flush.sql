@@ -16,7 +16,7 @@ AS $$
 $$;
 
 -- vtq._needs_flush: whether a second delivery of a claimed message could break a key, or exceed its attempts.
---   arguments   the columns of the claim. The claim itself requires a flush if its queue has a limit
+--   arguments   the columns of the claim. The claim itself requires a flush if it frees a key, or if its queue has a limit
 -- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._needs_flush(has_lane boolean, attempt integer, max_attempts integer)
 RETURNS boolean LANGUAGE sql IMMUTABLE PARALLEL SAFE
