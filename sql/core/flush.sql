@@ -6,13 +6,20 @@
 --   returns  holder, so that the call can be an argument of the claim and runs before it
 -- With a synchronous standby, the commit waits as usual. So a primary that has lost its standbys delivers nothing, and the
 -- promoted standby has every lease.
--- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._skip_flush(holder integer)
-RETURNS integer LANGUAGE sql
+RETURNS integer
+LANGUAGE plpgsql
+SET search_path = pg_catalog
 AS $$
-    SELECT CASE
-        WHEN current_setting('synchronous_standby_names') <> '' OR set_config('synchronous_commit', 'off', true) = 'off' THEN holder
-    END
+DECLARE
+    -- Unlike PERFORM, an assignment needs no query plan.
+    ignored text;
+BEGIN
+    IF current_setting('synchronous_standby_names') = '' THEN
+        ignored := set_config('synchronous_commit', 'off', true);
+    END IF;
+    RETURN holder;
+END;
 $$;
 
 -- vtq._needs_flush: whether a second delivery of a claimed message could break a key, or exceed its attempts.
@@ -24,7 +31,12 @@ AS $$ SELECT has_lane OR attempt >= max_attempts $$;
 
 -- vtq._require_flush: undoes vtq._skip_flush.
 --   returns  true
--- A plain SQL expression without SET, so that the planner inlines it.
 CREATE OR REPLACE FUNCTION vtq._require_flush()
-RETURNS boolean LANGUAGE sql
-AS $$ SELECT set_config('synchronous_commit', NULL, true) IS NOT NULL $$;
+RETURNS boolean
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    RETURN set_config('synchronous_commit', NULL, true) IS NOT NULL;
+END;
+$$;
