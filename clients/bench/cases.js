@@ -1,7 +1,7 @@
 // The participants, and the workloads in which they are compared. measure.js describes the variables.
 
 /** The file with the large payloads, which are GitHub's example webhooks. They have 10 kB on average. */
-export const EVENTS = 'events.json';
+export const EVENTS = `${import.meta.dirname}/events.json`;
 const DEFAULT_SLOTS = 10;
 
 const [node, python] = [process.execPath, process.env.BENCH_PYTHON];

@@ -22,26 +22,27 @@ import { delayed } from './delay.js';
 const IDLE_MS = 6000;
 const LIMIT_MS = 120_000;
 
-function call([command, script], argument, env) {
-  return execFileSync(command, [script, argument], { env, encoding: 'utf8' });
+function call({ program: [command, script], directory }, argument, env) {
+  return execFileSync(command, [script, argument], { cwd: directory, env, encoding: 'utf8' });
 }
 
 /** Commits do not wait for the disk, so the rate shows the cost of a call inside a transaction. */
-export async function measureSends({ program }, db, env) {
+export async function measureSends(participant, db, env) {
   await db.query(`ALTER DATABASE ${db.database} SET synchronous_commit = off`);
-  return { rate: Number(call(program, 'send', env)) };
+  return { rate: Number(call(participant, 'send', env)) };
 }
 
 /** Drains a backlog, and then measures the pickup latency of `pings` jobs. */
-export async function measureWorker({ program, work = () => [program[1], 'work'] }, db, env, pings) {
-  call(program, 'send', { ...env, BULK: 1000 });
-  const [ping, unfinished] = call(program, 'sql', env).split('\n');
+export async function measureWorker(participant, db, env, pings) {
+  const { program, directory, work = () => [program[1], 'work'] } = participant;
+  call(participant, 'send', { ...env, BULK: 1000 });
+  const [ping, unfinished] = call(participant, 'sql', env).split('\n');
   await db.query('VACUUM ANALYZE');
   await db.query('CHECKPOINT');
 
   const distant = env.ROUND_TRIP_MS ? await delayed(db, env.ROUND_TRIP_MS) : undefined;
   const workerEnv = { ...env, DATABASE_URL: distant?.url ?? env.DATABASE_URL };
-  const worker = spawn(program[0], work(env.SLOTS), { env: workerEnv, stdio: ['ignore', 'pipe', 'inherit'], timeout: LIMIT_MS });
+  const worker = spawn(program[0], work(env.SLOTS), { cwd: directory, env: workerEnv, stdio: ['ignore', 'pipe', 'inherit'], timeout: LIMIT_MS });
   const exit = once(worker, 'exit');
   const lines = createInterface(worker.stdout)[Symbol.asyncIterator]();
   const timeOf = async (expected) => {

@@ -9,6 +9,7 @@ import pg from 'pg';
 import { cases, EVENTS } from './cases.js';
 import { measureSends, measureWorker } from './measure.js';
 import { percentile } from './percentile.js';
+import { withPreviousBuild } from './previous.js';
 
 const PINGS = 40;
 
@@ -17,11 +18,6 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
 });
 const isSelected = (name) => positionals.length === 0 || positionals.some((pattern) => new RegExp(pattern).test(name));
-const { VTQ_PREVIOUS } = process.env;
-const withPreviousBuild = (participant) =>
-  participant.isVtq && VTQ_PREVIOUS
-    ? [participant, { ...participant, name: `previous ${participant.name}`, env: { ...participant.env, VTQ_BINARY: VTQ_PREVIOUS }, current: participant }]
-    : [participant];
 const rows = cases.flatMap((one) =>
   one.participants
     .filter((participant) => isSelected(`${one.name}: ${participant.name}`))

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { percentile } from '../percentile.js';
 
-const PROGRAM = `${import.meta.dirname}/participant.js`;
+const PROGRAM = 'fleet/participant.js';
 const WARM_UP_MS = 8000;
 const POOLER_PORT = '6432';
 const TICKS_PER_SECOND = 100;
@@ -42,17 +42,17 @@ function serverSeconds(backend) {
 /**
  * @param {import('pg').Client} server
  * @param {{ workers: number, rate: number, isPooled?: boolean }} workload
- * @param {{ program: string, env?: Record<string, string> }} participant
+ * @param {{ program: string, directory?: string, env?: Record<string, string> }} participant
  * @param {number} seconds
  * @returns {Promise<Record<string, number>>}
  */
-export async function measureFleet(server, workload, { program, env: ownEnv }, seconds) {
+export async function measureFleet(server, workload, { program, directory, env: ownEnv }, seconds) {
   const url = new URL(process.env.DATABASE_URL);
   const database = `fleet_${Date.now()}`;
   url.pathname = database;
   await server.query(`CREATE DATABASE ${database}`);
   const env = () => ({ ...process.env, ...ownEnv, DATABASE_URL: url.href, CASE: JSON.stringify(workload) });
-  execFileSync(process.execPath, [PROGRAM, program, 'setup'], { env: env() });
+  execFileSync(process.execPath, [PROGRAM, program, 'setup'], { cwd: directory, env: env() });
   // Otherwise autovacuum would process the new catalog rows during some measurements.
   execFileSync('psql', [url.href, '--quiet', '--command', 'VACUUM ANALYZE', '--command', 'CHECKPOINT']);
   if (workload.isPooled) url.searchParams.set('port', POOLER_PORT);
@@ -61,7 +61,7 @@ export async function measureFleet(server, workload, { program, env: ownEnv }, s
   const waits = [];
   const start = (command) => {
     const stdio = ['ignore', 'pipe', command === 'send' ? 'inherit' : 'ignore'];
-    const child = spawn(process.execPath, [PROGRAM, program, command], { env: env(), stdio });
+    const child = spawn(process.execPath, [PROGRAM, program, command], { cwd: directory, env: env(), stdio });
     createInterface(child.stdout).on('line', (line) => waits.push(Number(line)));
     children.push({ child, exit: once(child, 'exit') });
   };

@@ -5,11 +5,10 @@ import { parseArgs } from 'node:util';
 import pg from 'pg';
 
 import { percentile } from '../percentile.js';
+import { withPreviousBuild } from '../previous.js';
 import { measureFleet } from './measure.js';
 
-const { VTQ_PREVIOUS } = process.env;
-const ours = [{ name: 'vtq', program: 'vtq' }];
-if (VTQ_PREVIOUS) ours.push({ name: 'previous vtq', program: 'vtq', env: { VTQ_BINARY: VTQ_PREVIOUS } });
+const ours = withPreviousBuild({ name: 'vtq', isVtq: true, program: 'vtq' });
 const graphile = { name: 'Graphile Worker', program: 'graphile' };
 const pgBoss = { name: 'pg-boss', program: 'pgBoss' };
 const all = [...ours, graphile, pgBoss, { name: 'BullMQ', program: 'bullmq' }];
