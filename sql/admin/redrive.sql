@@ -74,7 +74,7 @@ END;
 $$;
 
 COMMENT ON FUNCTION vtq.redrive_all(text, integer, jsonb)
-    IS 'Retries up to qty dead letters, oldest first. Call it until it returns 0.';
+    IS 'Retries up to qty dead letters, oldest first. Call it until it returns 0, with a fixed dead_before in the filter.';
 
 -- vtq.redrive_batch: as vtq.redrive_all, but returns the ids, which the caller can follow with vtq.outcomes.
 --   queue, qty, filter   as in vtq.redrive_all

@@ -251,6 +251,7 @@ END;
 $$;
 
 -- vtq._batch_of: the batch of a queued message; null if it has none.
+--   queue    queue name; a rename is followed
 --   raises   VT001, 22023
 CREATE OR REPLACE FUNCTION vtq._batch_of(queue text, msg_id bigint)
 RETURNS bigint
@@ -261,7 +262,8 @@ AS $$
 DECLARE
     batch_id bigint;
 BEGIN
-    EXECUTE format('SELECT m.batch_id FROM vtq.%I AS m WHERE m.msg_id = $1', (vtq._setting(queue)).queue) INTO batch_id USING msg_id;
+    EXECUTE format('SELECT m.batch_id FROM vtq.%I AS m WHERE m.msg_id = $1', (vtq._setting(vtq._current_name(queue))).queue)
+    INTO batch_id USING msg_id;
     RETURN batch_id;
 END;
 $$;

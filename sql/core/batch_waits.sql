@@ -21,6 +21,7 @@ $$;
 --   writes   vtq._batch_wait, vtq._batch_count
 --   index    primary key
 -- The lock makes the message's acknowledgement wait for this transaction, so that it sees the new row.
+-- A member needs no row, and is not locked: two members that send each other's keys could not acknowledge themselves.
 CREATE OR REPLACE FUNCTION vtq._add_batch_wait(batch_id bigint, queue text, msg_id bigint)
 RETURNS boolean
 LANGUAGE plpgsql
@@ -30,11 +31,15 @@ SET jit = off
 AS $$
 #variable_conflict use_variable
 DECLARE
+    search CONSTANT text := format(
+        'SELECT m.batch_id IS NOT DISTINCT FROM $2 FROM vtq.%I AS m WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m)', queue
+    );
     is_member boolean;
 BEGIN
-    EXECUTE format(
-        'SELECT m.batch_id IS NOT DISTINCT FROM $2 FROM vtq.%I AS m WHERE m.msg_id = $1 AND NOT vtq._is_cancelled(m) FOR KEY SHARE', queue
-    ) INTO is_member USING msg_id, batch_id;
+    EXECUTE search INTO is_member USING msg_id, batch_id;
+    IF NOT is_member THEN
+        EXECUTE search || ' FOR KEY SHARE' INTO is_member USING msg_id, batch_id;
+    END IF;
     IF NOT is_member THEN
         INSERT INTO vtq._batch_wait (queue, msg_id, batch_id) VALUES (queue, msg_id, batch_id) ON CONFLICT DO NOTHING;
         IF FOUND THEN

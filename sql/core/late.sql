@@ -85,13 +85,15 @@ END;
 $$;
 
 -- vtq._renew: extends a worker's leases, and returns the state of each.
---   arguments   as in vtq.extend
+--   queue .. holder   as in vtq.extend
+--   knows_cancelled   false for a worker of 0.7.0, which gets interrupted instead of cancelled
 --   returns  a row for each lease · place: its position in the arrays · state: held, interrupted or cancelled (both are
 --            extended too), settled (see vtq._endings) or gone
 --   writes, raises   as in vtq.extend
 --   index    primary keys
 CREATE OR REPLACE FUNCTION vtq._renew(
-    queue text, msg_ids bigint[], read_cts integer[], visibility_timeout interval, started boolean[], holder integer
+    queue text, msg_ids bigint[], read_cts integer[], visibility_timeout interval, started boolean[], holder integer,
+    knows_cancelled boolean DEFAULT false
 )
 RETURNS TABLE (place bigint, state text)
 LANGUAGE plpgsql
@@ -113,7 +115,7 @@ BEGIN
         interrupted := ARRAY(
             SELECT vtq.extend(queue, missing.ids, missing.read_cts, visibility_timeout, missing.started, -holder)
         );
-        IF interrupted <> '{}' THEN
+        IF knows_cancelled AND interrupted <> '{}' THEN
             EXECUTE format(
                 'SELECT ARRAY(SELECT m.msg_id FROM vtq.%I AS m WHERE m.msg_id = ANY ($1) AND vtq._is_cancelled(m) ORDER BY 1)',
                 vtq._current_name(queue)

@@ -212,6 +212,29 @@ $$;
 COMMENT ON FUNCTION vtq.watch_results(text, bigint[], interval)
     IS 'Like vtq.results, but for the given time the end of a pending message also notifies the channel `vtq_result`.';
 
+-- vtq._error_of_result: the error of a message whose result is dead, for the libraries.
+--   queue    as in vtq.results
+--   returns  error_class, error_code and error_message; null for a role that may not read the queue's attempts
+-- It is not STABLE, because its snapshot must be at least as new as that of vtq.results in the same statement.
+CREATE OR REPLACE FUNCTION vtq._error_of_result(queue text, msg_id bigint)
+RETURNS jsonb
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+#variable_conflict use_variable
+DECLARE
+    name CONSTANT text := vtq._current_name(queue);
+BEGIN
+    IF has_table_privilege(to_regclass(format('vtq.%I', name || '_attempts')), 'SELECT') IS NOT TRUE THEN
+        RETURN NULL;
+    END IF;
+    RETURN coalesce((SELECT r.last_error FROM vtq._readable_result AS r WHERE r.queue = name AND r.msg_id = msg_id), (
+        SELECT jsonb_build_object('error_class', a.error_class, 'error_code', a.error_code, 'error_message', a.error_message)
+        FROM vtq.attempts(name, msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1
+    ));
+END;
+$$;
+
 -- vtq._last_foreign_id: the last ID that earlier queues with results have issued under this name; null if there is none.
 --   index    _released_name_pk
 -- A new queue continues after that ID: see vtq._release_name. A queue that is renamed to this name may already have lower

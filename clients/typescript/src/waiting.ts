@@ -19,21 +19,11 @@ const MAX_PAUSE_MS = 250;
 const CAN_FIND = `(SELECT bool_and(has_table_privilege(to_regclass(format('vtq.%I', $1::text || suffix)), 'SELECT') IS TRUE)
   FROM unnest(ARRAY['', '_archive', '_attempts']) AS suffix)`;
 
-/** docs/internals/results.md explains the last error, and when a dead job counts as ended. */
 const ENDED = `SELECT r.*, CASE WHEN r.state = 'dead' THEN (
   SELECT json_strip_nulls(json_build_object('class', e -> 'error_class', 'code', e -> 'error_code', 'message', e -> 'error_message'))
-  FROM vtq._readable_result AS s, coalesce(
-    s.last_error,
-    (SELECT to_jsonb(a) FROM vtq.attempts(q.name, r.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
-  ) AS e
-  WHERE s.queue = q.name AND s.msg_id = r.msg_id
-    AND has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
+  FROM vtq._error_of_result($1::text, r.msg_id) AS e
 ) END AS last_error
-FROM vtq.results($1::text, $2::text::bigint[]) AS r, vtq._current_name($1::text) AS q (name)
-WHERE CASE r.state
-  WHEN 'dead' THEN r.ended_at = (SELECT s.ended_at FROM vtq._readable_result AS s WHERE s.queue = q.name AND s.msg_id = r.msg_id)
-  ELSE r.state <> 'pending'
-END`;
+FROM vtq.results($1::text, $2::text::bigint[]) AS r WHERE r.state <> 'pending'`;
 
 /** A job's kind is read when its wait begins, because its queue may keep no archive. A replacement can change it until the end. */
 const CHECK = `WITH ended AS MATERIALIZED (${ENDED}),

@@ -342,8 +342,7 @@ fn every_private_function_that_this_program_calls_is_listed() {
 
 #[tokio::test]
 async fn packages_name_no_private_table_or_view_and_only_listed_private_functions() {
-    // Senders must also work on the previous schema, where no function returns what this view has.
-    let relations = "SELECT relname::text FROM pg_class WHERE relnamespace = 'vtq'::regnamespace AND relname <> '_readable_result'";
+    let relations = "SELECT relname::text FROM pg_class WHERE relnamespace = 'vtq'::regnamespace";
     let tables: Vec<String> = Session::new().await.values(relations).await;
     let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients");
     let folders = ["python/src", "typescript/src", "rails/lib", "laravel/src"];

@@ -7,23 +7,6 @@ from typing import Any, NamedTuple
 from . import _kinds
 from ._errors import ResultError
 
-# docs/internals/results.md explains these two parts.
-_LAST_ERROR = """CASE WHEN r.state = 'dead' THEN (
-    SELECT json_build_array(e -> 'error_class', e -> 'error_code', e -> 'error_message')
-    FROM vtq._readable_result AS s, coalesce(
-        s.last_error,
-        (SELECT to_jsonb(a) FROM vtq.attempts(q.name, r.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
-    ) AS e
-    WHERE s.queue = q.name AND s.msg_id = r.msg_id
-        AND has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT')
-) END"""
-_HAS_ENDED = """CASE r.state
-    WHEN 'dead' THEN r.ended_at = (
-        SELECT s.ended_at FROM vtq._readable_result AS s WHERE s.queue = q.name AND s.msg_id = r.msg_id
-    )
-    ELSE r.state <> 'pending'
-END"""
-
 CHECK = f"""
 SELECT json_build_object(
     'has_writes', pg_current_xact_id_if_assigned() IS NOT NULL,
@@ -32,9 +15,11 @@ SELECT json_build_object(
     'kinds', CASE WHEN e.done IS NOT NULL THEN {_kinds.lookup("o.queue", _kinds.by_id("e.done"), "msg_id")} END
 )::text
 FROM jsonb_to_record($1::text::jsonb) AS o (queue text, msg_ids bigint[]), LATERAL (
-    SELECT json_object_agg(r.msg_id, json_build_array(r.state, r.result::text, r.error, {_LAST_ERROR})) AS ended,
+    SELECT json_object_agg(r.msg_id, json_build_array(
+            r.state, r.result::text, r.error, CASE WHEN r.state = 'dead' THEN vtq._error_of_result(o.queue, r.msg_id) END
+        )) AS ended,
         array_agg(r.msg_id) FILTER (WHERE r.state = 'done') AS done
-    FROM vtq.results(o.queue, o.msg_ids) AS r, vtq._current_name(o.queue) AS q (name) WHERE {_HAS_ENDED}
+    FROM vtq.results(o.queue, o.msg_ids) AS r WHERE r.state <> 'pending'
 ) AS e
 """
 
@@ -78,5 +63,7 @@ class Response:
         advice = ". Enqueue it with keep_result, and commit before you wait" if state == "unknown" else ""
         failure = ResultError(f"job {self._queue}/{msg_id} has no result: {error}{advice}", state)
         if last_error:
-            failure.error_class, failure.code, failure.message = last_error
+            failure.error_class = last_error.get("error_class")
+            failure.code = last_error.get("error_code")
+            failure.message = last_error.get("error_message")
         raise failure

@@ -170,6 +170,18 @@ async fn batch_succeeds_when_its_members_are_acknowledged() {
 }
 
 #[tokio::test]
+async fn message_in_flight_is_acknowledged_under_the_former_name_of_its_queue() {
+    let site = Site::new().await;
+    site.post(SEND, r#"{"payload": 1}"#).await.json(201);
+    let lease = site.lease().await;
+    site.sql("SELECT vtq.rename_queue('orders', 'sales')").await;
+
+    site.post(&format!("/queues/orders/leases/{lease}/ack"), "").await.json(204);
+
+    assert_eq!(site.sql("SELECT count(*)::text FROM vtq.sales_archive").await, "1");
+}
+
+#[tokio::test]
 async fn paused_queue_delivers_nothing_until_it_is_resumed() {
     let site = Site::new().await;
     site.post(SEND, r#"{"payload": 1}"#).await.json(201);

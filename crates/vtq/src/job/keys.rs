@@ -4,7 +4,7 @@ use crate::queue::send::Keys;
 
 /// The keys of one job, which [`Job::job_keys`](crate::Job::job_keys) returns.
 ///
-/// A key applies to the whole queue. To keep job types apart, start it with the type's name.
+/// A unique key belongs to the job's kind. Group and exclusive keys apply to the whole queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[must_use]
 pub struct JobKeys {

@@ -9,16 +9,10 @@ use crate::message::MessageId;
 use crate::name::QueueName;
 use crate::sql::call::column;
 
-/// `docs/internals/results.md` explains this statement.
 const LAST_ERRORS: &str = "
     SELECT i.msg_id, e.error_class, e.error_code, e.error_message
-    FROM vtq._current_name($1) AS q (name), unnest($2::bigint[]) AS i (msg_id), jsonb_to_record(
-        CASE WHEN has_table_privilege(to_regclass('vtq.' || quote_ident(q.name || '_attempts')), 'SELECT') THEN coalesce(
-            (SELECT nullif(to_jsonb(s) -> 'last_error', 'null') FROM vtq._readable_result AS s
-                WHERE s.queue = q.name AND s.msg_id = i.msg_id),
-            (SELECT to_jsonb(a) FROM vtq.attempts(q.name, i.msg_id) AS a ORDER BY a.read_ct DESC LIMIT 1)
-        ) END
-    ) AS e (error_class text, error_code text, error_message text)";
+    FROM unnest($2::bigint[]) AS i (msg_id),
+        jsonb_to_record(vtq._error_of_result($1, i.msg_id)) AS e (error_class text, error_code text, error_message text)";
 
 /// Runs no statement unless one of the results, which must all belong to this shard, is dead.
 pub(super) async fn add(shard: &Vtq, queue: &QueueName, results: &mut [JobResult], what: &str) -> Result<()> {

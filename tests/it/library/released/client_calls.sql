@@ -34,6 +34,7 @@ SELECT * FROM vtq._defaults();
 SELECT * FROM vtq._drop_steps(NULL::text, NULL::bigint[]);
 SELECT * FROM vtq._drop_unused_functions(NULL::text[], NULL::text[], NULL::boolean);
 SELECT * FROM vtq._error_of_job(NULL::text, NULL::bigint, NULL::text);
+SELECT * FROM vtq._error_of_result(NULL::text, NULL::bigint);
 SELECT * FROM vtq._extend_isolation(NULL::text, NULL::interval);
 SELECT * FROM vtq._flush();
 SELECT * FROM vtq._grant(NULL::text[], NULL::text, NULL::text, NULL::boolean);
@@ -130,6 +131,7 @@ SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_culprit(NULL::te
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._fail_many(NULL::text, NULL::jsonb, NULL::boolean, NULL::integer);
 SELECT place, outcome, vt, refusal_code, refusal FROM vtq._suspend_many(NULL::text, NULL::jsonb, NULL::integer);
 SELECT place, state FROM vtq._renew(NULL::text, NULL::bigint[], NULL::integer[], NULL::interval, NULL::boolean[], NULL::integer);
+SELECT place, state FROM vtq._renew(NULL::text, NULL::bigint[], NULL::integer[], NULL::interval, NULL::boolean[], NULL::integer, NULL::boolean);
 SELECT queue, delay, visible_at, priority, max_attempts, policy, expires_at, retry_until, unique_until, unique_for, on_conflict, max_wait, keep_result FROM vtq._described_options(NULL::jsonb, NULL::text);
 SELECT queue, is_permitted FROM vtq._queues_for_worker(NULL::text[]);
 SELECT queue, msg_id FROM vtq._saved_children(NULL::bigint[]);

@@ -174,10 +174,10 @@ async fn worker_keeps_extending_the_lease_of_a_cancelled_job() {
     )
     .await;
 
-    assert_eq!(
-        s.value::<String>("SELECT state FROM vtq._renew('q', '{1}', '{1}', '1 h', '{t}', 7)").await,
-        "cancelled"
-    );
+    let renew = "SELECT state FROM vtq._renew('q', '{1}', '{1}', '1 h', '{t}', 7";
+    assert_eq!(s.value::<String>(&format!("{renew}, true)")).await, "cancelled");
+    // A worker of 0.7.0 would take an unknown state for a lost lease, and never free the key.
+    assert_eq!(s.value::<String>(&format!("{renew})")).await, "interrupted");
     assert!(s.value::<bool>("SELECT vt > now() + '50 min' FROM vtq.q WHERE msg_id = 1").await);
     assert_eq!(s.count("vtq._release_interrupted('q', '{1}', '{1}', 7)").await, 0);
     assert_eq!(drain(&s, "q").await, "2");

@@ -78,6 +78,18 @@ async fn duplicate_within_a_batch_and_a_reserved_key_add_no_member() {
 }
 
 #[tokio::test]
+async fn open_transaction_that_sends_the_key_of_a_member_does_not_block_its_acknowledgement() {
+    let s = after("{}", &[CREATE, &add(1)]).await;
+    let sender = s.another().await;
+    sender.run(&format!("BEGIN; {}", add(1))).await;
+
+    s.run(&format!("SET lock_timeout = '5 s'; {ACK_NEXT}")).await;
+
+    sender.run("COMMIT").await;
+    assert_eq!(status(&s, 1).await, "open 1 0 1 0 0");
+}
+
+#[tokio::test]
 async fn deleted_member_counts_as_dropped() {
     let s = after("{}", &["SELECT vtq.fan_out('q', '{1,2}')", ACK_NEXT, "DELETE FROM vtq.q"]).await;
 

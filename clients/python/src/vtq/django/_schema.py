@@ -12,8 +12,8 @@ from .._log import logger
 from .._patterns import is_pattern
 from ._backend import Backend, configured
 
-FIRST_REVISION = 30
-"""The first schema revision of this release."""
+FIRST_REVISION = 37
+"""The first schema revision that has every function that this package calls."""
 
 
 def migrate(using: str, **_: Any) -> None:
