@@ -39,20 +39,23 @@ BEGIN
 END;
 $$;
 
--- vtq._unhandled_pause_end: just after the end of a pause whose runs must all be skipped, and have not been yet; otherwise null.
+-- vtq._unhandled_pause_end: the end of a pause whose runs must all be skipped, and have not been yet; otherwise null.
 -- The clock of the schedule stops there once, so that later runs are recorded as missed, and not as paused.
+-- A run that is due exactly at paused_until is not part of the pause, so the clock stops just before it.
 CREATE OR REPLACE FUNCTION vtq._unhandled_pause_end(schedule vtq._schedule, at timestamptz)
 RETURNS timestamptz
 LANGUAGE sql
 STABLE
 SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT p.ended_at + interval '1 microsecond'
-    FROM (SELECT greatest(schedule.paused_until, schedule.resumed_at)) AS p (ended_at)
+    SELECT p.ended_at
+    FROM (
+        SELECT greatest(schedule.paused_until - interval '1 microsecond', schedule.resumed_at + interval '1 microsecond')
+    ) AS p (ended_at)
     WHERE schedule.missed <> 'all' AND schedule.backlog = '[]' AND isfinite(schedule.next_at)
-        AND schedule.next_at <= p.ended_at
+        AND schedule.next_at < p.ended_at
         -- The policy `once` would send the latest run at once, so it cannot wait for the grace period to end.
-        AND p.ended_at < CASE schedule.missed WHEN 'skip' THEN at - schedule.grace ELSE at END
+        AND p.ended_at <= CASE schedule.missed WHEN 'skip' THEN at - schedule.grace ELSE at END
 $$;
 
 -- vtq._locked_queues: the tables of schema vtq in which a send would wait for a lock.

@@ -73,3 +73,13 @@ async fn pause_skips_its_runs_unless_the_policy_is_all() {
         assert_eq!(s.count("vtq.q").await, sent, "{policy} {during}");
     }
 }
+
+#[tokio::test]
+async fn run_that_is_due_exactly_at_the_end_of_a_timed_pause_is_sent() {
+    let s = overdue(3, ", missed => 'once'").await;
+    s.run("UPDATE vtq._schedule SET paused_until = next_at + interval '48 h'").await;
+
+    s.run(&format!("{FIRE}; {FIRE}")).await;
+
+    assert_eq!(runs(&s).await, ["pending", "paused 2"]);
+}
