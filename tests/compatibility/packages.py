@@ -38,6 +38,8 @@ FROM_RELEASE = ["clients/python/tests", "clients/typescript/test", "docs/manual"
 SOURCES = {"python": "clients/python/src", "typescript": "clients/typescript"}
 # These install the dependencies of the work tree's package. The TypeScript package has its own outside test/.
 FROM_WORK_TREE = ["clients/python/tests/python", "clients/python/tests/requirements.txt"]
+# These apply the changelog's upgrade steps to the release's tests: Django's results need a SECRET_KEY.
+UPGRADE_STEPS = ["clients/python/tests/django_site/settings*.py"]
 # The tests of these topics depend most on the engine.
 ENGINE_TOPICS = re.compile(r"(test_)?(worker|handlers|results|hooks|steps|processes|command)\.")
 
@@ -106,7 +108,7 @@ def combine(tree: Path, paths: list[str]) -> None:
         if (tree / path).is_dir():
             shutil.rmtree(tree / path)
     extract(tree, *paths, *examples)
-    copy(tree, *FROM_WORK_TREE)
+    copy(tree, *FROM_WORK_TREE, *UPGRADE_STEPS)
 
 
 def copy(tree: Path, *paths: str) -> None:
