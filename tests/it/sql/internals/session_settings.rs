@@ -78,14 +78,14 @@ async fn role_with_only_create_installs_and_uses_everything() {
 async fn every_function_pins_its_search_path() {
     let s = Session::new().await;
     // The exception is a private SQL expression that reads no table. The planner inlines it only without settings, and
-    // it then has its caller's path. Only one of them is volatile, because it reads a sequence.
+    // it then has its caller's path. Only two of them are volatile, because they read a sequence or counters.
     let sql = "
         SELECT p.proname::text FROM pg_proc AS p
         WHERE p.pronamespace = 'vtq'::regnamespace
             AND NOT EXISTS (SELECT FROM unnest(p.proconfig) AS c WHERE c ~ '^search_path=')
             AND NOT (
                 starts_with(p.proname, '_') AND NOT p.prosecdef
-                    AND (p.provolatile <> 'v' OR p.proname = '_may_have_floors')
+                    AND (p.provolatile <> 'v' OR p.proname IN ('_may_have_floors', '_dead_entries_read'))
                     AND p.prolang = (SELECT l.oid FROM pg_language AS l WHERE l.lanname = 'sql')
                     AND p.prosrc !~ '(?<!epoch |DISTINCT )FROM'
             )
