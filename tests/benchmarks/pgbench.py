@@ -93,7 +93,7 @@ def ratio(ours: Sequence[float], theirs: Sequence[float]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("pgmq", type=Path, help="PGMQ's pgmq.sql, which tests/pgmq/fetch downloads")
-    parser.add_argument("--rounds", type=int, default=7)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=3)
     parser.add_argument("--case", default="", metavar="TEXT", help="only the cases whose names contain this text")
     arguments = parser.parse_args()
