@@ -215,7 +215,7 @@ COMMENT ON FUNCTION vtq.watch_results(text, bigint[], interval)
 -- vtq._error_of_result: the error of a message whose result is dead, for the libraries.
 --   queue    as in vtq.results
 --   returns  error_class, error_code and error_message; null for a role that may not read the queue's attempts
--- It is not STABLE, because its snapshot must be at least as new as that of vtq.results in the same statement.
+-- It is not STABLE, because it must see every result that vtq.results has returned in the same statement.
 CREATE OR REPLACE FUNCTION vtq._error_of_result(queue text, msg_id bigint)
 RETURNS jsonb
 LANGUAGE plpgsql
