@@ -3,7 +3,7 @@
 use super::job::Ending;
 
 const PAGE: &str = include_str!("../../../../../docs/manual/handlers.md");
-const HEADER: &str = "| The handler | Nothing | A timeout | A shutdown | A cancel | A lost lease |";
+const HEADER: &str = "| The handler | Not cancelled | A timeout | A shutdown | A cancel | A lost lease |";
 
 /// The label of each row, how its handler ends, and whether that watches for a cancellation.
 const ROWS: [(&str, Ending, &[bool]); 7] = [
