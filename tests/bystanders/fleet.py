@@ -17,7 +17,7 @@ from pathlib import Path
 
 import psycopg
 import stage
-from harness import Unfinished, freeze, kill, signal_all, sleep, starting, until
+from harness import Unfinished, freeze, kill, signal_all, sleep, spawn, starting, until
 from tally import Start, Tally
 
 LEASE = 9
@@ -87,9 +87,8 @@ class Fleet(ExitStack):
         }
         query = "SELECT worker_no FROM vtq._worker JOIN vtq._sleeper USING (worker_id) WHERE worker_no > %s"
         last_no = max(self.worker_nos, default=0)
-        with starting, (self.directory / f"{worker}.log").open("w") as log:
-            command = self.site.command(self.kind)
-            self.workers.append(subprocess.Popen(command, cwd=self.directory, env=environment, stdout=log, stderr=log))
+        with starting:
+            self.workers.append(spawn(self.site.command(self.kind), self.directory / f"{worker}.log", environment))
             self.callback(kill, self.workers[worker])
             until(f"worker {worker} to listen", lambda: self.values(query, last_no))
         self.worker_nos.append(self.values(query, last_no)[0])

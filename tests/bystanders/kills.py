@@ -21,7 +21,7 @@ import stage
 from applications import Build
 from delay import DelayingProxy
 from fleet import HANDLERS, QUEUES, SLOTS, Site
-from harness import kill, until
+from harness import kill, spawn, until
 
 KINDS = ("pipe", "python", "typescript", "rust")
 ROUND_TRIP = 0.08
@@ -87,8 +87,7 @@ class Run:
                 db.execute(SEND, [f"ordinary{number}", 5, case.ordinary_ct])
                 db.execute(SEND, [f"single{number}", 1, LONG_CT])
             fcntl.flock(stack.enter_context((directory / "hold").open("w")), fcntl.LOCK_EX)
-            log = stack.enter_context((directory / "log").open("w"))
-            with subprocess.Popen(self.command(case.kind), cwd=directory, env=self.environment(urls), stdout=log, stderr=log) as worker:
+            with spawn(self.command(case.kind), directory / "log", self.environment(urls)) as worker:
                 try:
                     until("long jobs in all slots", lambda: len(started()) >= SLOTS)
                 finally:

@@ -6,7 +6,6 @@ VTQ is the program (default: target/debug/vtq).
 import argparse
 import fcntl
 import json
-import subprocess
 import sys
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -23,6 +22,7 @@ from harness import (
     log_directory,
     matches,
     sleep,
+    spawn,
     starting,
     until,
 )
@@ -101,11 +101,10 @@ class Run:
         operator.execute(PREPARE)
         directory = self.directory / f"{operation}.{jobs}"
         directory.mkdir()
-        hold, log = (stack.enter_context((directory / name).open("w")) for name in ("hold", "log"))
-        fcntl.flock(hold, fcntl.LOCK_EX)
+        fcntl.flock(stack.enter_context((directory / "hold").open("w")), fcntl.LOCK_EX)
         with starting:
             command = [stage.VTQ, "start", "--database-url", url, "--queues", "orders", "--pipe", HANDLER]
-            stack.callback(kill, subprocess.Popen(command, cwd=directory, stdout=log, stderr=log))
+            stack.callback(kill, spawn(command, directory / "log"))
             until("a running job", lambda: db.execute("SELECT FROM vtq.orders WHERE msg_id = 3 AND read_ct = 1").rowcount)
 
         with operator.transaction(force_rollback=True):

@@ -2,12 +2,11 @@
 
 import os
 import socket
-import subprocess
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from harness import kill
+from harness import kill, spawn
 
 FLAGS = ["--vt=10s", "--drain-timeout=5m", "--verbose"]
 
@@ -22,10 +21,7 @@ class Worker:
         self.reservation.bind(("127.0.0.1", 0))
         self.port: int = self.reservation.getsockname()[1]
         environment = os.environ | variables | {"APP_PORT": str(self.port)}
-        with (directory / f"{name}.log").open("w") as log:
-            self.process = subprocess.Popen(
-                command + FLAGS, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        self.process = spawn(command + FLAGS, directory / f"{name}.log", environment)
 
     def answers(self) -> bool:
         with suppress(OSError, HTTPException), closing(HTTPConnection("127.0.0.1", self.port, timeout=5)) as connection:

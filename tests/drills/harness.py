@@ -8,7 +8,7 @@ import tempfile
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from fnmatch import fnmatch
@@ -33,29 +33,48 @@ def sleep(seconds: float) -> None:
         raise Unfinished("interrupted")
 
 
-def until(what: str, condition: Callable[[], Value], limit: float = 400, *, activity: Path | None = None, idle: float = 0) -> Value:
+def until(
+    what: str,
+    condition: Callable[[], Value],
+    limit: float = 400,
+    *,
+    activity: Path | None = None,
+    idle: float = 0,
+    interval: float = 0.25,
+) -> Value:
     """Returns the first true value of the condition. The default limit only ends a case that is stuck.
 
-    The wait also ends when the file `activity` has not changed for `idle` seconds.
+    The wait also ends when the file `activity` has not changed for `idle` seconds. The pause between two checks grows to `interval`.
     """
     began_at = time.time()
     while not (value := condition()):
         waited = time.time() - began_at
         if waited > limit or activity and min(waited, time.time() - activity.stat().st_mtime) > idle:
             raise Unfinished(f"timed out waiting for: {what}")
-        sleep(min(max(waited / 20, 0.005), 0.25))
+        sleep(min(max(waited / 20, 0.005), interval))
     return value
+
+
+def spawn(command: Sequence[str | Path], log: Path, environment: Mapping[str, str] | None = None) -> subprocess.Popen[bytes]:
+    """Starts a worker in the directory of its log."""
+    with log.open("w") as output:
+        return subprocess.Popen(command, cwd=log.parent, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+
+
+def children(pid: int) -> set[int]:
+    found: set[int] = set()
+    with suppress(OSError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with suppress(OSError):
+                found.update(map(int, (thread / "children").read_text().split()))
+    return found
 
 
 def freeze(pid: int) -> list[int]:
     """Stops a process and its descendants, and returns them."""
-    children: list[int] = []
     with suppress(OSError):
         os.kill(pid, signal.SIGSTOP)
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(OSError):
-                children += map(int, (thread / "children").read_text().split())
-    return [pid, *(descendant for child in set(children) for descendant in freeze(child))]
+    return [pid, *(descendant for child in children(pid) for descendant in freeze(child))]
 
 
 def signal_all(pids: list[int], number: signal.Signals) -> None:

@@ -15,7 +15,7 @@ from typing import Any
 import psycopg
 import stage
 from callers import Callers
-from harness import Unfinished, kill, starting, until
+from harness import Unfinished, kill, spawn, starting, until
 from service import Service, canonical
 
 # This only ends a command that is stuck, so it is generous even for a busy machine.
@@ -81,10 +81,8 @@ class Deployment(ExitStack):
     def start(self, name: str, command: list[str]) -> None:
         """Starts a worker, and waits until it has registered."""
         worker_ct = self.count("_worker")
-        with starting, (self.directory / f"{name}.log").open("w") as log:
-            process = subprocess.Popen(
-                command, cwd=self.directory, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        with starting:
+            process = spawn(command, self.directory / f"{name}.log", self.environment)
             self.callback(kill, process)
             until(f"{name} to start", lambda: self.count("_worker") > worker_ct or process.poll() is not None)
         if process.poll() is not None:

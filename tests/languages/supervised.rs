@@ -9,8 +9,8 @@ use super::vtq_binary;
 
 async fn chaos(language: &str, short_seed: &str) {
     let (db, tests) = (TestDb::new().await, Path::new(env!("CARGO_MANIFEST_DIR")));
-    let mut command = Command::new(tests.join("../clients/python/tests/python"));
-    command.arg(tests.join("supervised/chaos.py")).arg(language);
+    let mut command = Command::new(tests.join("supervised/run"));
+    command.arg(language);
     if std::env::var_os("VTQ_CHAOS_LONG").is_some() {
         command.args(["--rounds=3", "11", "12", "13", "14", "15", "16"]);
     } else {

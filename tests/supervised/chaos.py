@@ -1,6 +1,6 @@
 """Mixes good jobs with jobs that crash, hang or block a worker command, and checks that only the latter are charged.
 
-Run it with clients/python/tests/python. It creates databases on the server of DATABASE_URL, and VTQ_BINARY is the `vtq` program.
+Run it with tests/supervised/run. It creates databases on the server of DATABASE_URL, and VTQ_BINARY is the `vtq` program.
 A seed repeats the jobs and the faults. It does not control how the machine schedules the processes.
 """
 
@@ -22,10 +22,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-# The work tree must stay unchanged.
-sys.dont_write_bytecode = True
-
 import psycopg
+from harness import Unfinished
 from worker import LANGUAGES, Worker
 
 # The error class with which each kind of bad job must be dead-lettered.
@@ -226,7 +224,7 @@ def run_seed(language: str, seed: int, rounds: int) -> bool:
                 run.play_round(is_long=rounds > 1)
             worker.set_import_seconds(0)
             run.finish()
-        except AssertionError as error:
+        except (AssertionError, Unfinished) as error:
             problems.append(f"{error}; still queued: { {each: run.kinds[each] for each in sorted(run.queued())} }")
         finally:
             # The engine's guard then kills the handler processes.
@@ -247,7 +245,7 @@ def run_seed(language: str, seed: int, rounds: int) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/supervised/run", description=__doc__)
     parser.add_argument("language", choices=LANGUAGES)
     parser.add_argument("seeds", type=int, nargs="+", help="an odd seed uses two processes")
     parser.add_argument("--rounds", type=int, default=1, help="with several, imports and timeouts are also longer")

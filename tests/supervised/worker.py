@@ -4,11 +4,12 @@ import os
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+
+from harness import Unfinished, children, spawn, until
 
 HERE = Path(__file__).resolve().parent
 LANGUAGES = ("python", "typescript")
@@ -17,6 +18,8 @@ MAX_MEMORY_MB = 160
 # A wait fails when no handler has started or ended for this long. The second limit ends a run that repeats a job for ever.
 IDLE_SECONDS = 60
 LIMIT_SECONDS = 600
+# The time between two counts of the handler processes.
+SAMPLE_SECONDS = 0.05
 
 
 class Event(NamedTuple):
@@ -35,8 +38,7 @@ class Worker:
         self.set_import_seconds(0)
         command = [*_install(language, directory), f"--max-memory-mb={MAX_MEMORY_MB}", *flags]
         environment = os.environ | {"DATABASE_URL": url, "LEAK_MB": str(MAX_MEMORY_MB)}
-        with (directory / "log").open("w") as log:
-            self.process = subprocess.Popen(command, cwd=directory, env=environment, stdout=log, stderr=log)
+        self.process = spawn(command, directory / "log", environment)
 
     def set_import_seconds(self, seconds: float) -> None:
         (self.directory / "next").write_text(str(seconds))
@@ -52,16 +54,15 @@ class Worker:
 
     def wait_until(self, what: str, condition: Callable[[], object]) -> None:
         """Counts the handler processes while it waits."""
-        started_at = time.time()
-        while True:
+
+        def holds() -> object:
             self.most_processes = max(self.most_processes, len(self.handler_processes()))
-            if condition():
-                return
-            assert self.process.poll() is None, f"the worker exited with {self.process.returncode} before {what}"
-            active_at = max(started_at, (self.directory / "events").stat().st_mtime)
-            deadline = min(active_at + IDLE_SECONDS, started_at + LIMIT_SECONDS)
-            assert time.time() < deadline, f"timed out waiting until {what}"
-            time.sleep(0.05)
+            has_exited = self.process.poll() is not None
+            if not (value := condition()) and has_exited:
+                raise Unfinished(f"the worker exited with {self.process.returncode} before {what}")
+            return value
+
+        until(what, holds, LIMIT_SECONDS, activity=self.directory / "events", idle=IDLE_SECONDS, interval=SAMPLE_SECONDS)
 
 
 def _install(language: str, directory: Path) -> list[str]:
@@ -76,12 +77,7 @@ def _install(language: str, directory: Path) -> list[str]:
 
 
 def _descendants(pid: int) -> list[int]:
-    children: list[int] = []
-    with suppress(OSError):
-        for thread in os.listdir(f"/proc/{pid}/task"):
-            with suppress(OSError):
-                children += map(int, Path(f"/proc/{pid}/task/{thread}/children").read_text().split())
-    return [each for child in set(children) for each in (child, *_descendants(child))]
+    return [each for child in children(pid) for each in (child, *_descendants(child))]
 
 
 def _is_handler_process(pid: int) -> bool:

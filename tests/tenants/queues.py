@@ -10,8 +10,10 @@ import subprocess
 import sys
 import time
 import urllib.request
+from contextlib import suppress
 from pathlib import Path
 
+from harness import Unfinished, until
 from stage import AUTHORIZATION, PG_BIN, VTQ, Server, ask, beside, database, serving
 
 IDLE_LIMIT = 0.01  # of a core
@@ -94,8 +96,9 @@ def idle(server: Server, queues: list[str]) -> bool:
         print(f"  {server_cpu:.2%} of a core in the server, {own_cpu:.2%} in the worker, {memory // 1024} MB in its backends")
         began = time.monotonic()
         ask(f"SELECT vtq.send('{queues[-1]}', '1')")
-        while not (waited := ask(f"SELECT last_read_at - enqueued_at FROM vtq.{queues[-1]}_archive")) and time.monotonic() < began + 10:
-            time.sleep(0.1)
+        waited = ""
+        with suppress(Unfinished):
+            waited = until("the message to run", lambda: ask(f"SELECT last_read_at - enqueued_at FROM vtq.{queues[-1]}_archive"), 10)
         is_prompt = check("a message in the last queue", began, "" if waited else "it has not run")
         print(f"  read after {waited}")
     return is_cheap and is_prompt
