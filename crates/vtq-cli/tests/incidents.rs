@@ -397,13 +397,12 @@ async fn queue_of_another_database_silences_no_alert() {
     assert_alerts(&World::new().await, &[scrape], &expected);
 }
 
-/// Scrapes a new server, because a running one caches doctor's findings.
+/// Each try scrapes a new server, because a running one caches a slow result for longer than the test waits.
 async fn scrape_schedules(stage: &Stage) -> BTreeMap<String, String> {
-    let server = stage.vtq(&["serve", "127.0.0.1:0"]);
-    let address = server.http_address().await.parse().unwrap();
     let mut last = BTreeMap::new();
     wait_until(LIMIT, "a scrape with the schedules", async || {
-        last = scrape(address);
+        let server = stage.vtq(&["serve", "127.0.0.1:0"]);
+        last = scrape(server.http_address().await.parse().unwrap());
         last.contains_key(r#"vtq_schedule_last_success_timestamp_seconds{schedule="minutely"}"#)
             && !last.keys().any(|series| series.contains("check.failed"))
     })
