@@ -101,7 +101,8 @@ class Run:
         operator.execute(PREPARE)
         directory = self.directory / f"{operation}.{jobs}"
         directory.mkdir()
-        fcntl.flock(stack.enter_context((directory / "hold").open("w")), fcntl.LOCK_EX)
+        hold = stack.enter_context((directory / "hold").open("w"))
+        fcntl.flock(hold, fcntl.LOCK_EX)
         with starting:
             command = [stage.VTQ, "start", "--database-url", url, "--queues", "orders", "--pipe", HANDLER]
             stack.callback(kill, spawn(command, directory / "log"))
