@@ -28,6 +28,7 @@ BEGIN
                 num_nonnulls(m.lane, m.unique_key) > 0 AS has_key
             FROM vtq.%I AS m
             WHERE m.msg_id = $1 AND m.read_ct = coalesce($2, m.read_ct) AND vtq._is_leased(m) AND vtq._is_in_flight(m, $3)
+                AND NOT vtq._is_cancelled(m)
             FOR NO KEY UPDATE
         $sql$, queue) INTO m USING msg_id, read_ct, clock_timestamp();
     EXCEPTION WHEN lock_not_available THEN

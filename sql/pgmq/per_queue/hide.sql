@@ -20,7 +20,7 @@ BEGIN
             arrives_at = CASE WHEN vtq._is_arriving(m) THEN until END,
             -- The new time replaces that of vtq._hold_back.
             started_read_ct = greatest(m.started_read_ct, -1)
-        WHERE m.msg_id = ANY (msg_ids)
+        WHERE m.msg_id = ANY (msg_ids) AND NOT vtq._is_cancelled(m)
         -- A message that waits in a lane has a vt of infinity, which many clients cannot read.
         RETURNING m.msg_id, m.lane, m.ready_at = until AS has_moved,
             (m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, least(m.vt, until), m.message, m.headers)::pgmq.message_record AS message

@@ -39,6 +39,23 @@ async fn archiving_keeps_the_message_for_clients() {
 }
 
 #[tokio::test]
+async fn cancelled_message_is_not_reported_and_its_removal_frees_its_key() {
+    for verb in ["delete", "archive"] {
+        let s = with_queue().await;
+        s.run("SELECT vtq.send('q', '1', group_key => 'g') FROM generate_series(1, 2)").await;
+        assert_eq!(read(&s, 3600, 9).await, [1]);
+        s.run("SELECT vtq.cancel('q', 1)").await;
+        assert_eq!(s.count("pgmq.set_vt('q', 1, 3600)").await, 0);
+        assert_eq!(read(&s, 3600, 9).await, Vec::<i64>::new());
+
+        assert!(!s.value::<bool>(&format!("SELECT pgmq.{verb}('q', 1)")).await, "{verb}");
+
+        assert_eq!(s.count("pgmq.a_q").await, 0);
+        assert_eq!(read(&s, 3600, 9).await, [2], "{verb}");
+    }
+}
+
+#[tokio::test]
 async fn set_vt_delays_a_message_or_makes_it_due() {
     let s = with_queue().await;
     send(&s, 2).await;

@@ -112,6 +112,15 @@ async fn restored_interrupted_message_is_refunded_once() {
 }
 
 #[tokio::test]
+async fn cancelled_message_that_keeps_its_key_is_not_interrupted() {
+    let s = Session::with_queue("{}").await;
+    s.run(&format!("SELECT vtq.send('q', '1', group_key => 'g'); {CLAIM}; SELECT vtq.cancel('q', 1)")).await;
+    assert_eq!(s.count("vtq.q").await, 1);
+
+    assert!(!interrupt(&s, "1").await);
+}
+
+#[tokio::test]
 async fn message_that_a_transaction_has_locked_is_not_interrupted() {
     let s = Session::with_queue("{}").await;
     s.run(&format!("SELECT vtq.send('q', '1'); {CLAIM}")).await;
