@@ -1,6 +1,26 @@
 -- pgmq.topic_bindings: vtq's subscriptions, with the columns of PGMQ's table.
 --   A view runs with its owner's privileges, so a role with only PGMQ's grants can use topics through it.
 --   Earlier releases had a table of this name. Its rows, its grants and the views that use it move to the view.
+
+-- pgmq._define_bindings: creates the view, or replaces the definition of an earlier release.
+--   writes   pgmq.topic_bindings, unless it is current
+-- A replacement blocks every send to a topic until the commit, so `vtq migrate` calls this last.
+CREATE OR REPLACE FUNCTION pgmq._define_bindings()
+RETURNS void
+LANGUAGE plpgsql
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    IF strpos(pg_get_viewdef(to_regclass('pgmq.topic_bindings')), 'held_since') > 0 THEN
+        RETURN;
+    END IF;
+    CREATE OR REPLACE VIEW pgmq.topic_bindings AS
+    SELECT s.pattern, coalesce(s.pgmq_name, s.queue) AS queue_name, s.subscribed_at AS bound_at, s.regex AS compiled_regex
+    FROM vtq._subscription AS s
+    WHERE s.held_since IS NULL;
+END;
+$$;
+
 DO $$
 DECLARE
     old regclass := to_regclass('pgmq.topic_bindings');
@@ -8,18 +28,8 @@ DECLARE
     statements text[] := '{}';
     statement text;
     path text := current_setting('search_path');
-    definition CONSTANT text := $sql$
-        CREATE OR REPLACE VIEW pgmq.topic_bindings AS
-        SELECT s.pattern, coalesce(s.pgmq_name, s.queue) AS queue_name, s.subscribed_at AS bound_at, s.regex AS compiled_regex
-        FROM vtq._subscription AS s
-        WHERE s.held_since IS NULL
-    $sql$;
 BEGIN
     IF EXISTS (SELECT FROM pg_catalog.pg_class AS c WHERE c.oid = old AND c.relkind = 'v') THEN
-        -- Replacing the view locks it, so that is only done for the definition of an earlier release.
-        IF strpos(pg_get_viewdef(old), 'held_since') = 0 THEN
-            EXECUTE definition;
-        END IF;
         RETURN;
     ELSIF old IS NOT NULL THEN
         LOCK TABLE pgmq.topic_bindings;
@@ -61,7 +71,7 @@ BEGIN
         ALTER TABLE pgmq.topic_bindings RENAME TO _topic_bindings;
     END IF;
 
-    EXECUTE definition;
+    PERFORM pgmq._define_bindings();
     COMMENT ON VIEW pgmq.topic_bindings IS 'Bindings of topic patterns to queues: the subscriptions of vtq.subscribe and pgmq.bind_topic.';
     -- DELETE needs no rule. The other two must map the queue's name.
     CREATE RULE bind AS ON INSERT TO pgmq.topic_bindings DO INSTEAD

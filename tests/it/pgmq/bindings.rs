@@ -1,7 +1,10 @@
 //! PGMQ's topic bindings are vtq's subscriptions.
 
+use std::time::Duration;
+
 use serde_json::json;
 use vtq::Vtq;
+use vtq_tests::wait_until;
 
 use super::with_queue;
 use crate::sql::role::Role;
@@ -64,6 +67,37 @@ async fn a_role_with_only_pgmq_grants_uses_the_functions_and_the_table() {
 }
 
 /// `library::released` also migrates a dump that has a binding.
+#[tokio::test]
+async fn migration_locks_the_view_of_an_earlier_release_only_after_it_has_prepared_the_queues() {
+    let s = with_queue().await;
+    s.run(
+        "CREATE OR REPLACE VIEW pgmq.topic_bindings AS
+        SELECT pattern, queue AS queue_name, subscribed_at AS bound_at, regex AS compiled_regex FROM vtq._subscription;
+        UPDATE vtq._migration SET checksum = 'older' WHERE name IN ('functions', 'pgmq');
+        SELECT pg_advisory_lock(hashtextextended('vtq.defaults', 0))",
+    )
+    .await;
+    let vtq = Vtq::connect(s.url()).await.unwrap();
+    let migration = tokio::spawn(async move { vtq.migrate().await });
+
+    // It returns a row only while the migration waits in vtq._prepare_queues.
+    let locks =
+        "SELECT bool_or(mode = 'AccessExclusiveLock' AND relation = 'pgmq.topic_bindings'::regclass) IS TRUE
+        FROM pg_locks WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
+        HAVING bool_or(locktype = 'advisory' AND NOT granted)";
+    let mut is_locked = Vec::new();
+    wait_until(Duration::from_secs(120), "the migration to prepare the queues", async || {
+        is_locked = s.values::<bool>(locks).await;
+        !is_locked.is_empty()
+    })
+    .await;
+    s.run("SELECT pg_advisory_unlock_all()").await;
+    migration.await.unwrap().unwrap();
+
+    assert_eq!(is_locked, [false]);
+    assert!(s.value::<bool>("SELECT pg_get_viewdef('pgmq.topic_bindings') ~ 'held_since'").await);
+}
+
 #[tokio::test]
 async fn migration_keeps_the_rows_grants_and_views_of_the_former_table() {
     let s = with_queue().await;

@@ -192,6 +192,7 @@ IF NOT has_pgmq_schema THEN
 END IF;
 {pgmq}
 {pgmq_closing}
+{bindings}
 {record_pgmq}
 ELSE
 {forget_pgmq}
@@ -217,6 +218,7 @@ END IF;
         create_pgmq = install::CREATE_PGMQ,
         pgmq = files(sql::PGMQ),
         pgmq_closing = execute(&functions::pgmq_closing_sql()),
+        bindings = execute(install::DEFINE_BINDINGS),
         record_pgmq = record(PGMQ_VERSION, "pgmq", sql::PGMQ),
         forget_pgmq = forget(PGMQ_VERSION),
         grant = quoted(install::GRANT_INSTALLED),

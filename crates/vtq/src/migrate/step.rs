@@ -292,6 +292,8 @@ async fn install(tx: &Transaction<'_>, is_pgmq_wanted: bool, report: &mut Migrat
     } else if !history.has(REBUILD_VERSION) {
         return Ok(Next::Nothing);
     }
+    // These statements take locks that other sessions need, so they come last.
+    let mut locking = Vec::new();
     if report.installed_functions {
         functions::grant(tx, &grantees).await?;
         tables::grant_new_tables(tx, &history, previous_revision).await?;
@@ -299,7 +301,13 @@ async fn install(tx: &Transaction<'_>, is_pgmq_wanted: bool, report: &mut Migrat
         if (RETIRING_REVISION..*REVISION).contains(&previous_revision) {
             run(tx, install::REVOKE_RETIRED_PRIVILEGES).await?;
         }
-        and_commit(tx, run(tx, install::PREPARE_QUEUES)).await?;
+        locking.push(install::PREPARE_QUEUES);
+    }
+    if report.installed_pgmq {
+        locking.push(install::DEFINE_BINDINGS);
+    }
+    if !locking.is_empty() {
+        and_commit(tx, run(tx, &locking.join("; "))).await?;
     }
     // A migration that has installed nothing itself completes an interrupted one.
     report.installed_functions |= !is_installed;

@@ -381,4 +381,5 @@ SELECT to_regnamespace('pgmq') IS NOT NULL,
         (SELECT 'table ' || c.relname FROM pg_class AS c WHERE c.relnamespace = to_regnamespace('pgmq') ORDER BY c.relname LIMIT 1)
     )";
 pub(crate) const PREPARE_PGMQ: &str = "DO $$ BEGIN PERFORM pgmq._create_missing_functions(); END $$";
+pub(crate) const DEFINE_BINDINGS: &str = "SELECT pgmq._define_bindings()";
 pub(crate) const CREATE_PGMQ: &str = "CREATE SCHEMA pgmq;";
