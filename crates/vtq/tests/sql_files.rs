@@ -211,7 +211,8 @@ fn every_private_function_is_reachable() {
     callers.push(calls.replace("\"_q.", "\"_QUEUE."));
     // That list has only the schema vtq.
     let installation = fs::read_to_string(root.join("src/sql/install.rs")).unwrap();
-    callers.extend(installation.lines().filter(|line| line.contains("PERFORM pgmq._")).map(str::to_owned));
+    let is_call = |line: &&str| line.contains("PERFORM pgmq._") || line.contains("SELECT pgmq._");
+    callers.extend(installation.lines().filter(is_call).map(str::to_owned));
     assert!(unreached.len() > 500, "{}", unreached.len());
 
     while let Some(code) = callers.pop() {
