@@ -18,7 +18,7 @@ BEGIN
         SET ready_at = CASE WHEN vtq._awaits_turn(m) OR vtq._is_leased(m) THEN m.ready_at ELSE until END,
             vt = CASE WHEN vtq._awaits_turn(m) THEN m.vt ELSE until END,
             arrives_at = CASE WHEN vtq._is_arriving(m) THEN until END,
-            -- The new time replaces that of vtq._hold_back.
+            -- The new time replaces the time that vtq._hold_back has set.
             started_read_ct = greatest(m.started_read_ct, -1)
         WHERE m.msg_id = ANY (msg_ids) AND NOT vtq._is_cancelled(m)
         -- A message that waits in a lane has a vt of infinity, which many clients cannot read.
