@@ -24,9 +24,12 @@ impl Session {
     /// A session in a database with queue `q`.
     pub(crate) async fn with_queue(options: &str) -> Self {
         let session = Self::of(TestDb::with_queue().await).await;
-        // The template's queue will not do if it is to be unlogged, or if its archive was made on an earlier day.
-        let is_old = session.value("SELECT archive_until <= now() FROM vtq._queue").await;
-        let statement = if is_old || options.contains("unlogged") {
+        // After midnight, the template's archive has no partition for today. The new queue gets the default options
+        // first, as the template's did, because some options decide which partitions it starts with.
+        session
+            .run("SELECT vtq.drop_queue('q'), vtq.create_queue('q') FROM vtq._queue WHERE archive_until <= now()")
+            .await;
+        let statement = if options.contains("unlogged") {
             "SELECT vtq.drop_queue('q'), vtq.create_queue('q', $1::text::jsonb)"
         } else {
             "SELECT vtq.set_queue('q', $1::text::jsonb) WHERE $1 <> '{}'"
