@@ -2,6 +2,7 @@
 --
 -- Its row stays in the lane (vtq._is_cancelled), with a stale lease and without a unique key, a batch or a request for its
 -- result. The row is deleted when its reader reports any outcome, or by a sweep when the lease has expired.
+-- It also has the header vtq_cancelled, for callers that see only PGMQ's columns: see pgmq._is_cancelled.
 
 -- vtq._keep_slots: cancels those of the messages that are in flight in a lane, and keeps their rows.
 --   msg_ids  messages locked by the caller
@@ -32,7 +33,7 @@ BEGIN
             UPDATE vtq.%1$I AS m
             SET expires_at = '-infinity', holder = vtq._interrupted_holder(m.holder), started_read_ct = m.read_ct, unique_key = NULL,
                 unique_kind = NULL, unique_until = NULL, unique_for = NULL, is_key_free = false, batch_id = NULL, is_awaited = NULL,
-                headers = vtq._member_headers(m.headers, NULL)
+                headers = coalesce(vtq._member_headers(m.headers, NULL), '{}') || '{"vtq_cancelled": true}'
             WHERE m.msg_id = ANY (ARRAY(SELECT r.msg_id FROM running AS r))
         )
         SELECT jsonb_agg(to_jsonb(r)) FROM running AS r

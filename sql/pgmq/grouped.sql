@@ -29,7 +29,8 @@ BEGIN
                 SELECT m.msg_id
                 FROM %1$s AS m
                 WHERE m.vt <= $1 AND m.msg_id IN (
-                    SELECT min(g.msg_id) FROM %1$s AS g GROUP BY coalesce(g.headers ->> 'x-pgmq-group', '')
+                    SELECT min(g.msg_id) FROM %1$s AS g WHERE NOT pgmq._is_cancelled(g.headers)
+                    GROUP BY coalesce(g.headers ->> 'x-pgmq-group', '')
                 )
                 ORDER BY m.msg_id
                 LIMIT greatest($2, 0)
@@ -50,7 +51,7 @@ BEGIN
                         FROM %1$s AS h
                         JOIN %1$s AS m
                             ON coalesce(m.headers ->> 'x-pgmq-group', '') = coalesce(h.headers ->> 'x-pgmq-group', '')
-                        WHERE h.msg_id = ANY ($3)
+                        WHERE h.msg_id = ANY ($3) AND NOT pgmq._is_cancelled(m.headers)
                         WINDOW in_order AS (PARTITION BY h.msg_id ORDER BY m.msg_id)
                     ) AS g
                     WHERE g.is_next

@@ -110,7 +110,7 @@ BEGIN
     IF pgmq._is_bound(relation) THEN
         EXECUTE format(
             'SELECT array_agg(p.msg_id) FROM (SELECT m.msg_id FROM %s AS m WHERE m.vt <= $1 AND ($2 IS NULL OR m.message @> $2)'
-            ' ORDER BY m.msg_id LIMIT greatest($3, 0) FOR UPDATE SKIP LOCKED) AS p', relation
+            ' AND NOT pgmq._is_cancelled(m.headers) ORDER BY m.msg_id LIMIT greatest($3, 0) FOR UPDATE SKIP LOCKED) AS p', relation
         ) INTO ids USING clock_timestamp(), filter, qty;
     ELSE
         EXECUTE 'SELECT ' || pgmq._per_queue_function(pgmq._queue(queue_name), 'pick') || '($1, $2)' INTO ids USING qty, filter;
@@ -120,6 +120,17 @@ BEGIN
     END IF;
     RETURN ids;
 END;
+$$;
+
+-- pgmq._is_cancelled: as vtq._is_cancelled, for a row of a queue's table in schema pgmq, which lacks vtq's columns.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION pgmq._is_cancelled(headers jsonb)
+RETURNS boolean
+LANGUAGE sql
+IMMUTABLE
+PARALLEL SAFE
+AS $$
+    SELECT headers -> 'vtq_cancelled' IS NOT NULL
 $$;
 
 -- pgmq._after_empty_read: finishes the batches of a queue, as an empty vtq.read does.
@@ -153,6 +164,7 @@ BEGIN
     IF pgmq._is_bound(relation) THEN
         RETURN QUERY EXECUTE format(
             'UPDATE %s AS m SET vt = $2 + $3, read_ct = m.read_ct + 1, last_read_at = $2 WHERE m.msg_id = ANY ($1) AND m.vt <= $2'
+            ' AND NOT pgmq._is_cancelled(m.headers)'
             ' RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers', pgmq._table(queue_name)
         ) USING msg_ids, started, make_interval(secs => vt);
     ELSE

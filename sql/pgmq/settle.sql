@@ -205,19 +205,23 @@ BEGIN
     IF NOT pgmq._is_bound(relation) THEN
         RETURN QUERY EXECUTE 'SELECT * FROM ' || pgmq._per_queue_function(pgmq._queue(queue_name), verb) || '($1)' USING msg_ids;
     ELSIF verb = 'remove' THEN
-        RETURN QUERY EXECUTE format('DELETE FROM %s AS m WHERE m.msg_id = ANY ($1) RETURNING m.msg_id', relation) USING msg_ids;
+        RETURN QUERY EXECUTE format(
+            'WITH removed AS (DELETE FROM %s AS m WHERE m.msg_id = ANY ($1) RETURNING m.msg_id, m.headers)'
+            ' SELECT r.msg_id FROM removed AS r WHERE NOT pgmq._is_cancelled(r.headers)', relation
+        ) USING msg_ids;
     ELSE
         RETURN QUERY EXECUTE format(
             'WITH removed AS (DELETE FROM %s AS m WHERE m.msg_id = ANY ($1) RETURNING m.*)'
             ' INSERT INTO pgmq.%I AS a (msg_id, read_ct, enqueued_at, last_read_at, vt, message, headers)'
             ' SELECT r.msg_id, r.read_ct, r.enqueued_at, r.last_read_at, r.vt, r.message, r.headers FROM removed AS r'
-            ' RETURNING a.msg_id', relation, pgmq.format_table_name(queue_name, 'a')
+            ' WHERE NOT pgmq._is_cancelled(r.headers) RETURNING a.msg_id', relation, pgmq.format_table_name(queue_name, 'a')
         ) USING msg_ids;
     END IF;
 END;
 $$;
 
 -- pgmq._hide: changes when messages become visible.
+-- A cancelled message is not returned. Its lease can only be shortened, which is how its reader frees its key after a failure.
 CREATE OR REPLACE FUNCTION pgmq._hide(queue_name text, msg_ids bigint[], until timestamptz)
 RETURNS SETOF pgmq.message_record
 LANGUAGE plpgsql
@@ -229,8 +233,13 @@ BEGIN
     until := pgmq._finite(until);
     IF pgmq._is_bound(relation) THEN
         RETURN QUERY EXECUTE format(
-            'UPDATE %s AS m SET vt = $2 WHERE m.msg_id = ANY ($1)'
-            ' RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers', relation
+            $sql$
+                WITH updated AS (
+                    UPDATE %s AS m SET vt = $2 WHERE m.msg_id = ANY ($1) AND (NOT pgmq._is_cancelled(m.headers) OR $2 < m.vt)
+                    RETURNING m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers
+                )
+                SELECT u.* FROM updated AS u WHERE NOT pgmq._is_cancelled(u.headers)
+            $sql$, relation
         ) USING msg_ids, until;
     ELSE
         RETURN QUERY EXECUTE 'SELECT * FROM ' || pgmq._per_queue_function(pgmq._queue(queue_name), 'hide') || '($1, $2)'

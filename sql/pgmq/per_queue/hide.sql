@@ -1,6 +1,6 @@
 -- pgmq."QUEUE.hide": changes when messages become visible.
 -- A leased message keeps its ready_at, and so its position in the queue. Any other message is due at the new time. One that
--- is not yet admitted to its lane arrives there at the new time.
+-- is not yet admitted to its lane arrives there at the new time. For a cancelled message, see pgmq._hide.
 CREATE FUNCTION pgmq."QUEUE.hide"(msg_ids bigint[], until timestamptz)
 RETURNS SETOF pgmq.message_record
 LANGUAGE plpgsql
@@ -20,12 +20,13 @@ BEGIN
             arrives_at = CASE WHEN vtq._is_arriving(m) THEN until END,
             -- The new time replaces the time that vtq._hold_back has set.
             started_read_ct = greatest(m.started_read_ct, -1)
-        WHERE m.msg_id = ANY (msg_ids) AND NOT vtq._is_cancelled(m)
+        WHERE m.msg_id = ANY (msg_ids) AND (NOT vtq._is_cancelled(m) OR until < m.vt)
         -- A message that waits in a lane has a vt of infinity, which many clients cannot read.
-        RETURNING m.msg_id, m.lane, m.ready_at = until AS has_moved,
+        RETURNING m.msg_id, m.lane, m.ready_at = until AS has_moved, vtq._is_cancelled(m) AS is_cancelled,
             (m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, least(m.vt, until), m.message, m.headers)::pgmq.message_record AS message
     )
-    SELECT array_agg(u.message ORDER BY u.msg_id) AS messages, array_agg(u.msg_id) FILTER (WHERE u.lane IS NOT NULL) AS in_lanes,
+    SELECT array_agg(u.message ORDER BY u.msg_id) FILTER (WHERE NOT u.is_cancelled) AS messages,
+        array_agg(u.msg_id) FILTER (WHERE u.lane IS NOT NULL) AS in_lanes,
         bool_or(u.has_moved) AS has_moved
     INTO changed
     FROM updated AS u;

@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::{read, send, with_queue};
+use crate::sql::role::Role;
+use crate::sql::session::Session;
 
 #[tokio::test]
 async fn delete_needs_no_read_and_returns_what_it_removed() {
@@ -38,13 +40,19 @@ async fn archiving_keeps_the_message_for_clients() {
     assert_eq!(s.count("vtq.q").await, 0);
 }
 
+/// Message 1 is cancelled in flight, and message 2 waits for its key.
+async fn with_cancelled_message() -> Session {
+    let s = with_queue().await;
+    s.run("SELECT vtq.send('q', '1', group_key => 'g') FROM generate_series(1, 2)").await;
+    assert_eq!(read(&s, 3600, 9).await, [1]);
+    s.run("SELECT vtq.cancel('q', 1)").await;
+    s
+}
+
 #[tokio::test]
 async fn cancelled_message_is_not_reported_and_its_removal_frees_its_key() {
     for verb in ["delete", "archive"] {
-        let s = with_queue().await;
-        s.run("SELECT vtq.send('q', '1', group_key => 'g') FROM generate_series(1, 2)").await;
-        assert_eq!(read(&s, 3600, 9).await, [1]);
-        s.run("SELECT vtq.cancel('q', 1)").await;
+        let s = with_cancelled_message().await;
         assert_eq!(s.count("pgmq.set_vt('q', 1, 3600)").await, 0);
         assert_eq!(read(&s, 3600, 9).await, Vec::<i64>::new());
 
@@ -52,6 +60,54 @@ async fn cancelled_message_is_not_reported_and_its_removal_frees_its_key() {
 
         assert_eq!(s.count("pgmq.a_q").await, 0);
         assert_eq!(read(&s, 3600, 9).await, [2], "{verb}");
+    }
+}
+
+#[tokio::test]
+async fn set_vt_can_only_shorten_the_lease_of_a_cancelled_message() {
+    let s = with_cancelled_message().await;
+    let lease = "SELECT vt::text FROM vtq.q WHERE msg_id = 1";
+    let before: String = s.value(lease).await;
+
+    assert_eq!(s.count("pgmq.set_vt('q', 1, 7200)").await, 0);
+    assert_eq!(s.value::<String>(lease).await, before);
+
+    assert_eq!(s.count("pgmq.set_vt('q', 1, 0)").await, 0);
+    // The first read sweeps the row, which frees the key.
+    assert_eq!([read(&s, 3600, 9).await, read(&s, 3600, 9).await].concat(), [2]);
+}
+
+#[tokio::test]
+async fn cancelled_message_does_not_block_a_grouped_read() {
+    let s = with_queue().await;
+    s.run("SELECT vtq.send('q', '1', group_key => 'g')").await;
+    assert_eq!(read(&s, 3600, 9).await, [1]);
+    s.run("SELECT vtq.cancel('q', 1)").await;
+    send(&s, 2).await;
+
+    assert_eq!(s.values::<i64>("SELECT msg_id FROM pgmq.read_grouped('q', 30, 9)").await, [2, 3]);
+}
+
+#[tokio::test]
+async fn role_with_only_the_grants_of_pgmq_never_gets_a_cancelled_message() {
+    for verb in ["delete", "archive"] {
+        let s = with_cancelled_message().await;
+        let role = Role::create(&s, "app").await;
+        let name = role.name();
+        s.run(&format!("GRANT USAGE ON SCHEMA pgmq TO {name}; GRANT ALL ON pgmq.q_q, pgmq.a_q TO {name}"))
+            .await;
+        let app = s.another().await;
+        app.run(&format!("SET SESSION AUTHORIZATION {name}")).await;
+
+        for call in ["set_vt('q', 1, 0)", "read('q', 30, 9)", "read_grouped('q', 30, 9)", "pop('q', 9)"] {
+            assert_eq!(app.count(&format!("pgmq.{call}")).await, 0, "{call}");
+        }
+        assert!(s.value::<bool>("SELECT vt <= now() FROM vtq.q WHERE msg_id = 1").await);
+        assert!(!app.value::<bool>(&format!("SELECT pgmq.{verb}('q', 1)")).await, "{verb}");
+
+        assert_eq!(s.count("pgmq.a_q").await, 0);
+        assert_eq!(read(&s, 3600, 9).await, [2], "{verb}");
+        role.drop(&s).await;
     }
 }
 
