@@ -172,6 +172,17 @@ BEGIN
 END;
 $$;
 
+-- vtq._may_have_lanes: whether a queue may have messages with a group or exclusive key. It reads no table.
+-- An index that has only its first page has never had an entry.
+-- A plain SQL expression without SET, so that the planner inlines it.
+CREATE OR REPLACE FUNCTION vtq._may_have_lanes(queue text)
+RETURNS boolean
+LANGUAGE sql
+AS $$
+    SELECT pg_relation_size(to_regclass('vtq.' || quote_ident('_' || queue || '_lanes')), 'main')
+        IS DISTINCT FROM current_setting('block_size')::bigint
+$$;
+
 -- vtq._trim_slots: takes the slots of exclusive keys from heads that exceed a lowered exclusive_limit.
 --   queue    queue name
 --   lanes    the lanes to check; duplicates are allowed

@@ -123,29 +123,47 @@ END;
 $$;
 
 -- pgmq._is_cancelled: as vtq._is_cancelled, for a row of a queue's table in schema pgmq, which lacks vtq's columns.
--- A plain SQL expression without SET, so that the planner inlines it.
+-- A plain SQL expression without SET, so that the planner inlines it. The planner expects @> to match few rows. It would expect
+-- a test for null to match nearly all, and sort the whole queue for a read.
 CREATE OR REPLACE FUNCTION pgmq._is_cancelled(headers jsonb)
 RETURNS boolean
 LANGUAGE sql
 IMMUTABLE
 PARALLEL SAFE
 AS $$
-    SELECT headers -> 'vtq_cancelled' IS NOT NULL
+    SELECT (headers @> '{"vtq_cancelled": true}') IS TRUE
 $$;
 
--- pgmq._after_empty_read: finishes the batches of a queue, as an empty vtq.read does.
+-- pgmq._after_empty_read: frees the keys of a queue and finishes its batches, as an empty vtq.read does.
 --   relation, queue_name   as in pgmq._pick
 CREATE OR REPLACE FUNCTION pgmq._after_empty_read(relation regclass, queue_name text)
 RETURNS void
 LANGUAGE plpgsql
 SET search_path = pg_catalog
 AS $$
+DECLARE
+    queue text;
+    setting record;
+    after_ready_at timestamptz[];
+    after_msg_id bigint[];
 BEGIN
     IF pgmq._is_bound(relation) THEN
         RETURN;
-    ELSIF pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0 THEN
-        PERFORM vtq._sweep_batches(pgmq._queue(queue_name));
     END IF;
+    queue := pgmq._queue(queue_name);
+    IF NOT vtq._may_have_lanes(queue) THEN
+        PERFORM vtq._sweep_batches(queue) WHERE pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0;
+        RETURN;
+    END IF;
+    setting := vtq._setting(queue);
+    IF vtq._may_have_mark(queue) THEN
+        SELECT s.* INTO after_ready_at, after_msg_id FROM vtq._low_water_start(queue, setting.priorities) AS s;
+    END IF;
+    -- A filter or a group may have left a backlog, as skipped suspects do.
+    EXECUTE format(
+        'SELECT %s($1, $2, $3, $4, $5, has_mark => $3 IS NOT NULL, leased_ct => 0, is_full => false, skips_suspects => true)',
+        vtq._per_queue_function(queue, 'tidy_v2')
+    ) USING setting.priorities, setting.max_attempts::integer, after_ready_at, after_msg_id, clock_timestamp();
 END;
 $$;
 

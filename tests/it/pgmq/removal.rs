@@ -78,6 +78,17 @@ async fn set_vt_can_only_shorten_the_lease_of_a_cancelled_message() {
 }
 
 #[tokio::test]
+async fn every_kind_of_read_frees_the_key_of_a_cancelled_message_whose_lease_has_expired() {
+    for call in ["pop('q')", "read('q', 0, 1)", "read('q', 30, 1, '1')", "read_grouped('q', 30, 1)"] {
+        let s = with_cancelled_message().await;
+        s.run("UPDATE vtq.q SET vt = clock_timestamp() WHERE msg_id = 1").await;
+        let query = format!("SELECT msg_id FROM pgmq.{call}");
+
+        assert_eq!([s.values::<i64>(&query).await, s.values(&query).await].concat(), [2], "{call}");
+    }
+}
+
+#[tokio::test]
 async fn cancelled_message_does_not_block_a_grouped_read() {
     let s = with_queue().await;
     s.run("SELECT vtq.send('q', '1', group_key => 'g')").await;
