@@ -172,16 +172,11 @@ BEGIN
 END;
 $$;
 
--- vtq._may_have_lanes: whether a queue may have messages with a group or exclusive key. It reads no table.
--- An index that has only its first page has never had an entry.
--- A plain SQL expression without SET, so that the planner inlines it.
-CREATE OR REPLACE FUNCTION vtq._may_have_lanes(queue text)
-RETURNS boolean
-LANGUAGE sql
-AS $$
-    SELECT pg_relation_size(to_regclass('vtq.' || quote_ident('_' || queue || '_lanes')), 'main')
-        IS DISTINCT FROM current_setting('block_size')::bigint
-$$;
+-- vtq._empty_index_size: the size of an index that has never had an entry, which is its first page.
+-- If _<queue>_lanes has this size, the queue has no message with a group or exclusive key.
+CREATE OR REPLACE FUNCTION vtq._empty_index_size()
+RETURNS bigint LANGUAGE sql STABLE PARALLEL SAFE
+AS $$ SELECT current_setting('block_size')::bigint $$;
 
 -- vtq._trim_slots: takes the slots of exclusive keys from heads that exceed a lowered exclusive_limit.
 --   queue    queue name

@@ -43,7 +43,7 @@ BEGIN
         PERFORM vtq.sweep('QUEUE', 100);
         RETURN false;
     END IF;
-    IF vtq._may_have_lanes('QUEUE') THEN
+    IF pg_relation_size(to_regclass('vtq."_QUEUE_lanes"'), 'main') IS DISTINCT FROM vtq._empty_index_size() THEN
         IF (CASE WHEN has_mark THEN vtq._free_sparingly('QUEUE', 100) ELSE vtq."_QUEUE.free"(100) END) > 0 AND NOT is_full THEN
             RETURN true;
         END IF;

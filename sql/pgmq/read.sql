@@ -151,7 +151,7 @@ BEGIN
         RETURN;
     END IF;
     queue := pgmq._queue(queue_name);
-    IF NOT vtq._may_have_lanes(queue) THEN
+    IF pg_relation_size(to_regclass(format('vtq.%I', '_' || queue || '_lanes')), 'main') = vtq._empty_index_size() THEN
         PERFORM vtq._sweep_batches(queue) WHERE pg_relation_size(to_regclass('vtq._batch_count'), 'main') > 0;
         RETURN;
     END IF;
