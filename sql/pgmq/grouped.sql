@@ -36,7 +36,7 @@ BEGIN
                 LIMIT greatest($2, 0)
                 FOR UPDATE SKIP LOCKED
             ) AS h
-        $sql$, relation
+        $sql$, pgmq._readable_table(relation, queue_name)
     ) INTO heads USING started, qty;
     ids := heads;
     IF strategy <> 'head' THEN
@@ -58,7 +58,7 @@ BEGIN
                     ORDER BY position
                     LIMIT $2
                 ) AS p
-            $sql$, pgmq._table(queue_name)
+            $sql$, pgmq._readable_table(pgmq._table(queue_name), queue_name)
         ) INTO ids USING started, qty, heads, strategy;
     END IF;
     RETURN QUERY SELECT l.* FROM pgmq._lease(relation, queue_name, ids, vt) AS l ORDER BY array_position(ids, l.msg_id);

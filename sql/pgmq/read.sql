@@ -79,8 +79,7 @@ BEGIN
     relation := pgmq._table(queue_name);
     RETURN QUERY EXECUTE format(
         'SELECT m.msg_id, m.read_ct, m.enqueued_at, m.last_read_at, m.vt, m.message, m.headers'
-        ' FROM %s AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id',
-        CASE WHEN pgmq._is_bound(relation) THEN relation::text ELSE format('vtq.%I', pgmq._queue(queue_name)) END
+        ' FROM %s AS m WHERE m.msg_id = ANY ($1) ORDER BY m.msg_id', pgmq._readable_table(relation, queue_name)
     ) USING ids;
     PERFORM pgmq._remove(relation, queue_name, ids, 'remove');
     IF NOT pgmq._is_recorded(queue_name) THEN
@@ -90,6 +89,20 @@ END;
 $$;
 
 COMMENT ON FUNCTION pgmq.pop(text, integer) IS 'Deletes up to qty messages, and returns them.';
+
+-- pgmq._readable_table: the name of the table in which the caller reads a queue's messages.
+--   relation, queue_name   as in pgmq._pick
+-- vtq's grants cover only the table in schema vtq.
+CREATE OR REPLACE FUNCTION pgmq._readable_table(relation regclass, queue_name text)
+RETURNS text
+LANGUAGE plpgsql
+STABLE
+SET search_path = pg_catalog
+AS $$
+BEGIN
+    RETURN CASE WHEN pgmq._is_bound(relation) THEN relation::text ELSE format('vtq.%I', pgmq._queue(queue_name)) END;
+END;
+$$;
 
 -- pgmq._pick: locks the next deliverable messages.
 --   relation     the queue's table in schema pgmq

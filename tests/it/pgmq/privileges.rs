@@ -181,6 +181,28 @@ async fn grants_of_vtq_allow_pop_and_metrics() {
 }
 
 #[tokio::test]
+async fn grant_work_allows_every_kind_of_read() {
+    let s = with_queue().await;
+    let role = Role::create(&s, "app").await;
+    let name = role.name();
+    send(&s, 1).await;
+    s.run(&format!(
+        "GRANT USAGE ON SCHEMA pgmq TO {name}; SELECT vtq.grant('q', '{name}', 'work'); SET SESSION AUTHORIZATION {name}"
+    ))
+    .await;
+
+    for read in ["read", "read_grouped", "read_grouped_rr", "read_grouped_head"] {
+        for function in [read.to_owned(), format!("{read}_with_poll")] {
+            assert_eq!(s.count(&format!("pgmq.{function}('q', 30, 9)")).await, 1, "{function}");
+            assert_eq!(s.count("pgmq.set_vt('q', 1, 0)").await, 1);
+        }
+    }
+    assert_eq!(s.count("pgmq.read('q', 30, 9, '1')").await, 1);
+    assert!(s.value::<bool>("SELECT pgmq.delete('q', 1)").await);
+    role.drop(&s).await;
+}
+
+#[tokio::test]
 async fn monitor_reads_metrics_and_no_payload() {
     let s = with_queue().await;
     send(&s, 2).await;
